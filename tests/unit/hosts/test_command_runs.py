@@ -16,10 +16,10 @@ def test_a_command_is_found_without_pgrep(tmp_path: Path, exit_code: int) -> Non
     (tmp_path / "pgrep").chmod(0o755)
     key = secrets.token_hex(8)
 
-    def status() -> str:
+    def search_exit_code() -> str:
         output = run_query("/bin/sh", "command_runs", f"(stop|task)-{key}-", path=str(tmp_path))
         return dict(parse(output))["found"]
 
     with subprocess.Popen(["sh", "-c", f": task-{key}-1; read line"], stdin=subprocess.PIPE):
-        assert status() == "0"
-    assert status() == "1"
+        assert search_exit_code() == "0"  # as with pgrep, 0 means that a process matches
+    assert search_exit_code() == "1"

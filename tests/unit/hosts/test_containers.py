@@ -1,4 +1,4 @@
-"""Nodes in containers: what their commands and their engine show."""
+"""Nodes in containers: what the tool learns from their commands and from the container engine."""
 
 import json
 import os
@@ -43,14 +43,14 @@ from tests.support.fakes.shell import FakeShell
 from tests.support.local.query_script import java_lines, query_output, run_in_shell, unit_lines
 
 SECRET = "hunter2"
-DATA = "/tmp/kafka-logs"
-BIND = Mount("bind", DATA, "/srv/kafka")
-NAMED = Mount("volume", "/tmp", "/var/lib/volumes/data", "data")
-ANONYMOUS = Mount("volume", DATA, "/var/lib/volumes/4f", "4f" * 32)
+DATA_DIR = "/tmp/kafka-logs"
+BIND_MOUNT = Mount("bind", DATA_DIR, "/srv/kafka")
+NAMED_VOLUME = Mount("volume", "/tmp", "/var/lib/volumes/data", "data")
+ANONYMOUS_VOLUME = Mount("volume", DATA_DIR, "/var/lib/volumes/4f", "4f" * 32)
 
 
 @pytest.mark.parametrize(
-    ("command", "own_timeout", "timeout"),
+    ("command", "container_timeout", "expected_timeout"),
     [
         ("docker stop kafka", None, 10),
         ("docker stop kafka", 330, 330),
@@ -75,8 +75,10 @@ ANONYMOUS = Mount("volume", DATA, "/var/lib/volumes/4f", "4f" * 32)
         ("service docker-kafka stop", None, None),
     ],
 )
-def test_stop_timeout(command: str, own_timeout: float | None, timeout: float | None) -> None:
-    assert engine_timeout_s(engine_calls(command), own_timeout) == timeout
+def test_stop_timeout_comes_from_the_command_or_the_container(
+    command: str, container_timeout: float | None, expected_timeout: float | None
+) -> None:
+    assert engine_timeout_s(engine_calls(command), container_timeout) == expected_timeout
 
 
 @pytest.mark.parametrize(
@@ -98,62 +100,100 @@ def test_the_engine_keeps_its_global_options(command: str, engine: str) -> None:
         ("docker stop k", "docker start k", None, False),
         ("docker stop k; docker rm sidecar", "docker start k", None, True),
         ("docker compose stop", "docker compose up -d", None, True),
-        ("docker compose stop", "docker compose up -d", ANONYMOUS, False),
+        ("docker compose stop", "docker compose up -d", ANONYMOUS_VOLUME, False),
         ("docker compose stop", "docker compose up -d --no-recreate", None, False),
         ("docker compose stop", "docker compose start", None, False),
         ("docker compose down", "docker compose up -d", None, True),
-        ("docker compose down", "docker compose up -d", BIND, False),
-        ("docker compose down", "docker compose up -d", NAMED, False),
-        ("docker compose down", "docker compose up -d", ANONYMOUS, True),
-        ("docker compose down -v", "docker compose up -d", NAMED, True),
-        ("docker compose down -v", "docker compose up -d", BIND, False),
+        ("docker compose down", "docker compose up -d", BIND_MOUNT, False),
+        ("docker compose down", "docker compose up -d", NAMED_VOLUME, False),
+        ("docker compose down", "docker compose up -d", ANONYMOUS_VOLUME, True),
+        ("docker compose down -v", "docker compose up -d", NAMED_VOLUME, True),
+        ("docker compose down -v", "docker compose up -d", BIND_MOUNT, False),
         ("docker compose stop", "docker compose up -d --force-recreate", None, True),
-        ("docker compose stop", "docker compose up -d --force-recreate", ANONYMOUS, False),
-        ("docker compose stop", "docker compose down -v; docker compose up", NAMED, True),
+        ("docker compose stop", "docker compose up -d --force-recreate", ANONYMOUS_VOLUME, False),
+        ("docker compose stop", "docker compose down -v; docker compose up", NAMED_VOLUME, True),
         ("podman rm -f k", "/opt/start.sh", None, True),
         ("podman rm -f k", "/opt/start.sh", Mount("bind", "/tmp/kafka", "/srv"), True),
         ("podman stop k", "podman run -d --replace --name k kafka", None, True),
         ("docker stop k", "docker rm -f k; docker create kafka; docker start k", None, True),
-        ("docker stop k", "docker start zk; docker rm k; docker run kafka", ANONYMOUS, True),
+        ("docker stop k", "docker start zk; docker rm k; docker run kafka", ANONYMOUS_VOLUME, True),
         ("docker stop k", "docker run --rm chown; docker start k", None, False),
         ("podman stop k", "podman create --replace --name k kafka; podman start k", None, True),
-        ("docker compose stop", "docker network create n; docker compose up -d", ANONYMOUS, False),
-        ("docker compose stop", "docker compose up -dV", ANONYMOUS, True),
-        ("podman-compose stop", "podman-compose up -d", ANONYMOUS, True),
-        ("podman-compose stop", "podman-compose up -d", NAMED, False),
+        (
+            "docker compose stop",
+            "docker network create n; docker compose up -d",
+            ANONYMOUS_VOLUME,
+            False,
+        ),
+        ("docker compose stop", "docker compose up -dV", ANONYMOUS_VOLUME, True),
+        ("podman-compose stop", "podman-compose up -d", ANONYMOUS_VOLUME, True),
+        ("podman-compose stop", "podman-compose up -d", NAMED_VOLUME, False),
         ("podman stop k", "podman start k", Mount("tmpfs", "/tmp"), True),
-        ("docker-compose down --volume", "docker-compose up -d", NAMED, True),
-        ("docker compose down --volumes=true", "docker compose up -d", NAMED, True),
-        ("docker compose down --volumes=false", "docker compose up -d", NAMED, False),
-        ("docker compose down; docker volume rm data", "docker compose up -d", NAMED, True),
-        ("docker compose down; docker volume rm data", "docker compose up -d", BIND, False),
-        ("podman rm -f k; podman system prune -f --volumes", "/opt/start.sh", NAMED, True),
-        ("podman rm -v -f k", "podman volume create data; podman run -v data:/tmp k", NAMED, False),
-        ("/opt/stop.sh", "docker compose up -d", ANONYMOUS, True),
+        ("docker-compose down --volume", "docker-compose up -d", NAMED_VOLUME, True),
+        ("docker compose down --volumes=true", "docker compose up -d", NAMED_VOLUME, True),
+        ("docker compose down --volumes=false", "docker compose up -d", NAMED_VOLUME, False),
+        ("docker compose down; docker volume rm data", "docker compose up -d", NAMED_VOLUME, True),
+        ("docker compose down; docker volume rm data", "docker compose up -d", BIND_MOUNT, False),
+        ("podman rm -f k; podman system prune -f --volumes", "/opt/start.sh", NAMED_VOLUME, True),
+        (
+            "podman rm -v -f k",
+            "podman volume create data; podman run -v data:/tmp k",
+            NAMED_VOLUME,
+            False,
+        ),
+        ("/opt/stop.sh", "docker compose up -d", ANONYMOUS_VOLUME, True),
         ("/opt/stop.sh", "docker compose up -d --no-recreate", None, True),
-        ("/opt/stop.sh", "docker compose up -d", NAMED, False),
+        ("/opt/stop.sh", "docker compose up -d", NAMED_VOLUME, False),
         ("/opt/stop.sh", "docker start k", None, False),
-        ("docker stop k", "/opt/start.sh", ANONYMOUS, True),
-        ("docker compose down", "docker start zk; docker compose up -d", ANONYMOUS, True),
+        ("docker stop k", "/opt/start.sh", ANONYMOUS_VOLUME, True),
+        ("docker compose down", "docker start zk; docker compose up -d", ANONYMOUS_VOLUME, True),
         ("docker compose down", "docker start zk; /opt/start.sh", None, True),
-        ("docker compose stop; docker container prune -f", "docker compose up", ANONYMOUS, True),
-        ("docker compose stop", "docker compose run --rm i; docker compose up", ANONYMOUS, False),
-        ("docker compose stop; docker image rm old", "docker compose up -d", ANONYMOUS, False),
-        ("docker compose stop", "docker compose pull && docker compose up -d", ANONYMOUS, False),
-        ("docker compose stop", "docker volume create v; docker compose up -d", ANONYMOUS, False),
+        (
+            "docker compose stop; docker container prune -f",
+            "docker compose up",
+            ANONYMOUS_VOLUME,
+            True,
+        ),
+        (
+            "docker compose stop",
+            "docker compose run --rm i; docker compose up",
+            ANONYMOUS_VOLUME,
+            False,
+        ),
+        (
+            "docker compose stop; docker image rm old",
+            "docker compose up -d",
+            ANONYMOUS_VOLUME,
+            False,
+        ),
+        (
+            "docker compose stop",
+            "docker compose pull && docker compose up -d",
+            ANONYMOUS_VOLUME,
+            False,
+        ),
+        (
+            "docker compose stop",
+            "docker volume create v; docker compose up -d",
+            ANONYMOUS_VOLUME,
+            False,
+        ),
         ("docker kill -s TERM k; docker wait k", "docker start k", None, False),
         ("cd /srv/docker && docker compose stop", "docker compose start", None, False),
     ],
 )
-def test_data_loss(stop: str, start: str, mount: Mount | None, is_lost: bool) -> None:
+def test_commands_that_lose_the_containers_data_are_detected(
+    stop: str, start: str, mount: Mount | None, is_lost: bool
+) -> None:
     container = Container("k", mounts=(mount,) if mount else ())
-    reason = loss_reason(container, DATA, engine_calls(stop), engine_calls(start))
+    reason = loss_reason(container, DATA_DIR, engine_calls(stop), engine_calls(start))
     assert bool(reason) == is_lost
 
 
 @pytest.mark.parametrize(
     ("lines", "is_jvm_first", "is_killed", "was_clean"),
     [
+        # The fields of a state line are: is running, exit code, was OOM-killed.
         (["state false 143 false"], True, False, True),
         (["state false 143 false"], False, False, None),
         (["state false 137 false"], True, True, False),
@@ -164,38 +204,41 @@ def test_data_loss(stop: str, start: str, mount: Mount | None, is_lost: bool) ->
         (["state "], True, False, None),
     ],
 )
-def test_exit(lines: list[str], is_jvm_first: bool, is_killed: bool, was_clean: bool) -> None:
+def test_container_exit_code_shows_whether_the_shutdown_was_clean(
+    lines: list[str], is_jvm_first: bool, is_killed: bool, was_clean: bool
+) -> None:
     result = judge_exit(query_output(lines), is_jvm_first)
-    assert (bool(result.killed_by), result.was_clean) == (is_killed, was_clean)
+    assert bool(result.killed_by) == is_killed
+    assert result.was_clean == was_clean
 
 
 # The preflight
 
 PID = 812
-FILE = "/etc/kafka/server.properties"
-FILE_MOUNT = {"Type": "bind", "Source": "/srv/server.properties", "Destination": FILE}
-DATA_MOUNT = {"Type": "bind", "Source": "/srv/kafka", "Destination": DATA}
-QUADLET = ("ExecStop podman rm -v -f", "ExecStart podman run")
-REJECTS = "check_begun\ncheck_broken Invalid value two\ncheck_finished"
+PROPERTIES_FILE = "/etc/kafka/server.properties"
+FILE_MOUNT = {"Type": "bind", "Source": "/srv/server.properties", "Destination": PROPERTIES_FILE}
+DATA_MOUNT = {"Type": "bind", "Source": "/srv/kafka", "Destination": DATA_DIR}
+QUADLET_COMMANDS = ("ExecStop podman rm -v -f", "ExecStart podman run")
+REJECTED_CONFIGURATION = "check_begun\ncheck_broken Invalid value two\ncheck_finished"
 
 
-def description(**changes: object) -> str:
+def inspect_json(**changes: object) -> str:
     fields = {"id": "4f", "name": "/kafka", "program": "java", "directory": "", "timeout": None}
-    others = {"is_temporary": False, "memory": 0, "tmpfs": None, "mounts": [FILE_MOUNT]}
-    return json.dumps({**fields, **others, **changes}, separators=(",", ":"))
+    resources = {"is_temporary": False, "memory": 0, "tmpfs": None, "mounts": [FILE_MOUNT]}
+    return json.dumps({**fields, **resources, **changes}, separators=(",", ":"))
 
 
 def quadlet_shell(
-    is_engine_allowed: bool = True, commands: Sequence[str] = QUADLET, **changes: object
+    is_engine_allowed: bool = True, commands: Sequence[str] = QUADLET_COMMANDS, **changes: object
 ) -> FakeShell:
     """Return a host whose unit allows 330 s, and whose container's configuration is broken."""
     state = [
         *unit_lines(main=800, name="conmon", program="/usr/bin/podman"),
         "TimeoutStopUSec 330s",
     ]
-    settings = [f"file {FILE}", f"set log.dirs={DATA}"]
-    container = [f"first_pid {PID}", f"description {description(**changes)}", *settings]
-    check = ("podman", "kafka", PID, "", FILE, FILE_MOUNT["Source"], "")
+    settings = [f"file {PROPERTIES_FILE}", f"set log.dirs={DATA_DIR}"]
+    container = [f"first_pid {PID}", f"description {inspect_json(**changes)}", *settings]
+    check = ("podman", "kafka", PID, "", PROPERTIES_FILE, FILE_MOUNT["Source"], "")
     responses = {
         ("unit", "kafka"): state,
         ("search", "kafka", DEFAULT_PATTERN): [*state, *java_lines(PID), "container yes"],
@@ -203,7 +246,7 @@ def quadlet_shell(
         ("container_unit", "kafka", "kafka"): list(commands),
         ("container", "podman", PID): ["engine podman", *(container if is_engine_allowed else [])],
         ("container", "", PID): ["engine podman", *container],  # if no command names the engine
-        ("container_configuration", *check): [REJECTS],
+        ("container_configuration", *check): [REJECTED_CONFIGURATION],
     }
     answers = {query_script(*query): (0, query_output(lines)) for query, lines in responses.items()}
     return FakeShell(answers)
@@ -222,17 +265,27 @@ def host_of(shell: FakeShell) -> Host:
     )
 
 
-@pytest.mark.parametrize(("own_timeout", "timeout"), [(None, 10), (60, 60), (600, 330)])
-def test_the_shorter_of_unit_and_container_timeout_applies(own_timeout: int, timeout: int) -> None:
-    assert quadlet_host(timeout=own_timeout).preflight(None).stop_timeout_s == timeout
+@pytest.mark.parametrize(
+    ("container_timeout", "expected_timeout"), [(None, 10), (60, 60), (600, 330)]
+)
+def test_the_shorter_of_unit_and_container_timeout_applies(
+    container_timeout: int, expected_timeout: int
+) -> None:
+    assert (
+        quadlet_host(timeout=container_timeout).preflight(jvm=None).stop_timeout_s
+        == expected_timeout
+    )
 
 
 @pytest.mark.parametrize(
-    ("mounts", "codes"), [([FILE_MOUNT], ["stop-loses-data"]), ([FILE_MOUNT, DATA_MOUNT], [])]
+    ("mounts", "expected_codes"),
+    [([FILE_MOUNT], ["stop-loses-data"]), ([FILE_MOUNT, DATA_MOUNT], [])],
 )
-def test_only_data_outside_a_volume_gets_a_warning(mounts: list[object], codes: list[str]) -> None:
-    warnings = quadlet_host(mounts=mounts).preflight(None).warnings
-    assert [warning.code for warning in warnings] == codes
+def test_only_data_outside_a_volume_gets_a_warning(
+    mounts: list[object], expected_codes: list[str]
+) -> None:
+    warnings = quadlet_host(mounts=mounts).preflight(jvm=None).warnings
+    assert [warning.code for warning in warnings] == expected_codes
 
 
 def test_a_unit_that_removes_the_container_before_its_start_gets_a_warning() -> None:
@@ -241,7 +294,7 @@ def test_a_unit_that_removes_the_container_before_its_start_gets_a_warning() -> 
         "ExecStartPre podman compose down",
         "ExecStart podman compose up --no-recreate",
     ]
-    warnings = quadlet_host(commands=commands).preflight(None).warnings
+    warnings = quadlet_host(commands=commands).preflight(jvm=None).warnings
     assert [warning.code for warning in warnings] == ["stop-loses-data"]
 
 
@@ -249,8 +302,8 @@ def test_a_unit_that_removes_the_container_before_its_start_gets_a_warning() -> 
     ("changes", "is_checked"),
     [
         ({}, True),
-        ({"memory": 2**31}, True),
-        ({"memory": 2**28}, False),
+        ({"memory": 2**31}, True),  # 2 GiB
+        ({"memory": 2**28}, False),  # 256 MiB leaves no room for the check
         ({"mounts": []}, False),
         ({"is_engine_allowed": False}, False),
     ],
@@ -259,37 +312,44 @@ def test_the_configuration_is_checked_or_reported_as_unchecked(
     changes: dict[str, bool], is_checked: bool
 ) -> None:
     host = quadlet_host(**changes)
-    host.preflight(None)
-    configuration = host.read_configuration(None)
+    host.preflight(jvm=None)
+    configuration = host.read_configuration(jvm=None)
+
     assert bool(configuration.broken) == is_checked
     assert bool(configuration.unchecked) != is_checked
 
 
 def test_without_the_engine_the_plan_lists_what_was_not_checked() -> None:
     host = quadlet_host(is_engine_allowed=False)
-    readiness = host.preflight(None)
+    readiness = host.preflight(jvm=None)
+
     assert readiness.stop_timeout_s == 10
     assert "the container's volumes" in [check.subject for check in readiness.unchecked]
     assert host.container_exit() == ContainerExit()
 
 
-@pytest.mark.parametrize("has_spare", [True, False])
-def test_the_exit_code_is_not_read_over_the_last_open_connection(has_spare: bool) -> None:
+@pytest.mark.parametrize("has_spare_connection", [True, False])
+def test_the_exit_code_is_not_read_over_the_last_open_connection(
+    has_spare_connection: bool,
+) -> None:
     shell = quadlet_shell()
     host = host_of(shell)
-    host.preflight(None)
-    shell.has_spare = has_spare
+    host.preflight(jvm=None)
+    shell.has_spare = has_spare_connection
     shell.commands_run.clear()
     host.container_exit()
-    assert bool(shell.commands_run) == has_spare
+
+    assert bool(shell.commands_run) == has_spare_connection
 
 
-@pytest.mark.parametrize(("mounts", "codes"), [([], ["stop-loses-data"]), ([DATA_MOUNT], [])])
+@pytest.mark.parametrize(
+    ("mounts", "expected_codes"), [([], ["stop-loses-data"]), ([DATA_MOUNT], [])]
+)
 def test_data_in_a_container_that_a_script_starts_gets_a_warning(
-    mounts: list[dict[str, str]], codes: list[str]
+    mounts: list[dict[str, str]], expected_codes: list[str]
 ) -> None:
-    warnings = quadlet_host(commands=(), mounts=mounts).preflight(None).warnings
-    assert [warning.code for warning in warnings] == codes
+    warnings = quadlet_host(commands=(), mounts=mounts).preflight(jvm=None).warnings
+    assert [warning.code for warning in warnings] == expected_codes
 
 
 @pytest.mark.parametrize(
@@ -302,21 +362,22 @@ def test_volumes_are_listed_as_unchecked_if_the_host_hides_the_process(
     container = NodeContainer(queries, stop, "/opt/kafka/start.sh")
     container.inspect(HostProcess(Presence.UNKNOWN), None)
     subjects = [check.subject for check in container.skipped_checks()]
+
     assert ("the container's volumes" in subjects) == is_listed
 
 
-# The script, with fakes of podman, sudo and systemctl
+# These tests run the real script, with fakes of podman, sudo and systemctl
 
 
 @pytest.fixture
-def node() -> Iterator[int]:
+def node_pid() -> Iterator[int]:
     """The pid of a child of this process, which stands in for the container's first process."""
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
         yield process.pid
 
 
-def ask(directory: Path, programs: dict[str, str], *query: object) -> str:
-    """Run a query as a login other than root. The fake programs record their calls in `calls`."""
+def query_with_fakes(directory: Path, programs: dict[str, str], *query: object) -> str:
+    """Run a query as a non-root user. The fake programs record their calls in `calls`."""
     for name, text in programs.items():
         (directory / name).write_text(f'#!/bin/sh\necho {name} "$1 $2" >> ~/calls\n{text}\n')
         (directory / name).chmod(0o755)
@@ -328,25 +389,32 @@ def ask(directory: Path, programs: dict[str, str], *query: object) -> str:
 ALLOWING_SUDO = '[ "$2" = -l ] && exit; shift; exec "$@"'
 
 
-def test_the_container_is_found_by_an_ancestor_of_the_node(tmp_path: Path, node: int) -> None:
-    listing = f"7 {description(name='other')}\n{os.getpid()} {description()}"
+def test_the_container_is_found_by_an_ancestor_of_the_node(tmp_path: Path, node_pid: int) -> None:
+    listing = f"7 {inspect_json(name='other')}\n{os.getpid()} {inspect_json()}"
     podman = f"case $1 in ps) echo 4e 4f ;; container) echo '{listing}' ;; esac"
-    output = ask(tmp_path, {"podman": podman, "sudo": ALLOWING_SUDO}, "container", "podman", node)
-    container = parse_container(output, node)
+    output = query_with_fakes(
+        tmp_path, {"podman": podman, "sudo": ALLOWING_SUDO}, "container", "podman", node_pid
+    )
+    container = parse_container(output, node_pid)
+
     assert container is not None
-    assert (container.name, container.is_jvm_first) == ("kafka", False)
+    assert container.name == "kafka"
+    assert container.is_jvm_first is False
 
 
-def run_function(line: str, **options: object) -> str:
+def run_script_line(line: str, **options: object) -> str:
     script = f"{SCRIPT}{CONTAINERS}\n{line} 2> /dev/null\n:"
-    run = subprocess.run(["sh", "-s"], input=script, capture_output=True, text=True, **options)
-    return run.stdout
+    completed = subprocess.run(
+        ["sh", "-s"], input=script, capture_output=True, text=True, **options
+    )
+    return completed.stdout
 
 
-def test_nothing_runs_in_the_container_of_a_process_that_has_exited(node: int) -> None:
+def test_nothing_runs_in_the_container_of_a_process_that_has_exited(node_pid: int) -> None:
+    # This fake engine prints its arguments. PID 0 stands for a process that has exited.
     engine = 'run_engine() { echo "$@"; }; container=kafka'
-    assert f"-u {os.getuid()}:" in run_function(f"{engine} pid={node}; run_inside 5 true")
-    assert run_function(f"{engine} pid=0; run_inside 5 true") == ""
+    assert f"-u {os.getuid()}:" in run_script_line(f"{engine} pid={node_pid}; run_inside 5 true")
+    assert run_script_line(f"{engine} pid=0; run_inside 5 true") == ""
 
 
 @pytest.mark.parametrize(("mode", "is_read"), [(0o600, False), (0o640, False), (0o644, True)])
@@ -357,36 +425,45 @@ def test_mounted_file_that_only_the_login_can_read_is_not_passed_on(
     file.write_text("private")
     file.chmod(mode)
     other_user = "me=4242 uid=4243 owner='4243 4243 '; run_inside() { false; }"
-    assert run_function(f"{other_user}; read_mounted_file /a {file}") == "private" * is_read
+
+    assert run_script_line(f"{other_user}; read_mounted_file /a {file}") == (
+        "private" if is_read else ""
+    )
 
 
-def test_the_engine_is_not_run_unless_sudo_lists_it(tmp_path: Path, node: int) -> None:
-    output = ask(tmp_path, {"podman": "", "sudo": "exit 1"}, "container", "podman", node)
+def test_the_engine_is_not_run_unless_sudo_lists_it(tmp_path: Path, node_pid: int) -> None:
+    output = query_with_fakes(
+        tmp_path, {"podman": "", "sudo": "exit 1"}, "container", "podman", node_pid
+    )
     assert parse(output) == [("engine", "podman")]
     assert (tmp_path / "calls").read_text() == "sudo -n -l\n"
 
 
 @pytest.mark.parametrize("is_in_group", [True, False])
 def test_a_login_in_the_docker_group_needs_no_sudo(
-    tmp_path: Path, node: int, is_in_group: bool
+    tmp_path: Path, node_pid: int, is_in_group: bool
 ) -> None:
     if is_in_group:
         (tmp_path / "docker.sock").touch()
-    docker = f"case $1 in ps) echo 4f ;; container) echo '{node} {description()}' ;; esac"
-    wants_password = '[ "$2" = -l ]'  # sudo also lists the commands that need a password
-    output = ask(tmp_path, {"docker": docker, "sudo": wants_password}, "container", "docker", node)
-    assert (parse_container(output, node) is not None) == is_in_group
+    docker = f"case $1 in ps) echo 4f ;; container) echo '{node_pid} {inspect_json()}' ;; esac"
+    sudo_with_password = '[ "$2" = -l ]'  # sudo also lists the commands that need a password
+    output = query_with_fakes(
+        tmp_path, {"docker": docker, "sudo": sudo_with_password}, "container", "docker", node_pid
+    )
+
+    assert (parse_container(output, node_pid) is not None) == is_in_group
     assert ("sudo" in (tmp_path / "calls").read_text()) != is_in_group
 
 
-def ask_unit(directory: Path, commands: dict[str, str]) -> str:
+def query_unit(directory: Path, commands: dict[str, str]) -> str:
     """Query a unit whose commands call podman with these arguments."""
     systemctl = "\n".join(
-        f"[ $3 != {key} ] || echo '{key}={{ path=/usr/bin/podman ; argv[]=/usr/bin/podman {words} "
+        f"[ $3 != {key} ] || echo '{key}={{ path=/usr/bin/podman ; argv[]=/usr/bin/podman "
+        f"{arguments} "
         "; ignore_errors=no ; start_time=[n/a] ; pid=0 ; code=(null) ; status=0/0 }'"
-        for key, words in commands.items()
+        for key, arguments in commands.items()
     )
-    return ask(directory, {"systemctl": systemctl}, "container_unit", "kafka", "kafka")
+    return query_with_fakes(directory, {"systemctl": systemctl}, "container_unit", "kafka", "kafka")
 
 
 def test_the_arguments_of_a_unit_stay_on_the_host(tmp_path: Path) -> None:
@@ -396,20 +473,21 @@ def test_the_arguments_of_a_unit_stay_on_the_host(tmp_path: Path) -> None:
         "ExecStop": "stop --ignore -t 45 --cidfile=/run/kafka.cid",
         "ExecStopPost": "rm -f -t 10 kafka",
     }
-    output = ask_unit(tmp_path, commands)
+    output = query_unit(tmp_path, commands)
     calls = {key: engine_calls(value) for key, value in parse(output)}
+
     assert SECRET not in output
     assert engine_timeout_s(calls["ExecStop"]) == 45
     assert [call.verb for key in commands for call in calls[key]] == ["down", "run", "stop", "rm"]
 
 
 def host_with_unit(directory: Path, commands: dict[str, str], **changes: object) -> Host:
-    lines = [f"{key} {words}" for key, words in parse(ask_unit(directory, commands))]
+    lines = [f"{key} {arguments}" for key, arguments in parse(query_unit(directory, commands))]
     return quadlet_host(commands=lines, **changes)
 
 
 @pytest.mark.parametrize(
-    ("commands", "own_timeout", "timeout"),
+    ("commands", "container_timeout", "expected_timeout"),
     [
         ({"ExecStart": "compose up"}, None, 10),
         ({"ExecStart": "compose up"}, 60, 60),
@@ -422,10 +500,10 @@ def host_with_unit(directory: Path, commands: dict[str, str], **changes: object)
     ],
 )
 def test_compose_in_the_foreground_stops_with_the_containers_timeout(
-    tmp_path: Path, commands: dict[str, str], own_timeout: int | None, timeout: int
+    tmp_path: Path, commands: dict[str, str], container_timeout: int | None, expected_timeout: int
 ) -> None:
-    host = host_with_unit(tmp_path, commands, timeout=own_timeout)
-    assert host.preflight(None).stop_timeout_s == timeout
+    host = host_with_unit(tmp_path, commands, timeout=container_timeout)
+    assert host.preflight(jvm=None).stop_timeout_s == expected_timeout
 
 
 @pytest.mark.parametrize(
@@ -447,23 +525,37 @@ def test_unit_that_loses_container_data_gets_a_warning(
 ) -> None:
     commands = {"ExecStartPre": before_start, "ExecStart": "compose up --no-recreate"}
     mounts = [{**DATA_MOUNT, "Type": "volume", "Name": "data"}] if is_on_volume else []
-    warnings = host_with_unit(tmp_path, commands, mounts=mounts).preflight(None).warnings
-    assert [warning.code for warning in warnings] == ["stop-loses-data"] * is_lost
+    warnings = host_with_unit(tmp_path, commands, mounts=mounts).preflight(jvm=None).warnings
+
+    assert [warning.code for warning in warnings] == (["stop-loses-data"] if is_lost else [])
+
+
+def query_container_log(
+    directory: Path, programs: dict[str, str], *, unit: str, since_s: int, pattern: str = ""
+) -> str:
+    """Read the log of the podman container `kafka`."""
+    command = invocation = log_directory = owner = ""
+    arguments = [command, unit, invocation, log_directory, since_s, owner]
+    if pattern:
+        arguments.append(pattern)
+    return query_with_fakes(directory, programs, "container_log", "podman", "kafka", *arguments)
 
 
 def test_errors_come_from_the_containers_log_without_its_environment(tmp_path: Path) -> None:
     podman = f"echo KAFKA_PASSWORD={SECRET}; echo 'ERROR Disk failed' >&2"
     programs = {"podman": podman, "sudo": ALLOWING_SUDO}
-    output = ask(tmp_path, programs, "container_log", "podman", "kafka", "", "", "", "", 5, "")
-    assert parse_log(output, 5).lines == ("ERROR Disk failed",)
+    output = query_container_log(tmp_path, programs, unit="", since_s=5)
+
+    assert parse_log(output, since_s=5).lines == ("ERROR Disk failed",)
     assert SECRET not in output
 
 
 def test_the_journal_is_read_if_the_container_was_removed(tmp_path: Path) -> None:
     podman = "echo 'Error: no such container' >&2; exit 125"
     programs = {"podman": podman, "sudo": ALLOWING_SUDO, "journalctl": "echo ERROR Disk failed"}
-    output = ask(tmp_path, programs, "container_log", "podman", "kafka", "", "kafka", "", "", 5, "")
-    assert parse_log(output, 5).lines == ("ERROR Disk failed",)
+    output = query_container_log(tmp_path, programs, unit="kafka", since_s=5)
+
+    assert parse_log(output, since_s=5).lines == ("ERROR Disk failed",)
 
 
 @pytest.mark.parametrize("logs_to_console", [True, False])
@@ -483,7 +575,9 @@ def test_recovery_progress_comes_from_the_containers_log_or_else_the_journal(
         "journalctl": "" if logs_to_console else recovery,
         "sudo": ALLOWING_SUDO,
     }
-    arguments = ("", "kafka", "", "", 30, "", f"{LOADED}|{RECOVERING}")
-    output = ask(tmp_path, programs, "container_log", "podman", "kafka", *arguments)
-    assert parse_loaded(output, 31) == {"/data": (4, 50)}
-    assert parse_segments(output, 31) == {("orders-3", 700)}
+    output = query_container_log(
+        tmp_path, programs, unit="kafka", since_s=30, pattern=f"{LOADED}|{RECOVERING}"
+    )
+
+    assert parse_loaded(output, age_s=31) == {"/data": (4, 50)}
+    assert parse_segments(output, age_s=31) == {("orders-3", 700)}

@@ -1,4 +1,4 @@
-"""The guard of a node: `guard.sh` in a real shell, beside processes that look like nodes."""
+"""The guard of a node: `guard.sh` runs in a real shell, next to processes that look like nodes."""
 
 import os
 import shlex
@@ -16,7 +16,7 @@ from zlib import crc32
 import pytest
 
 from kafka_rolling_restart.errors import SshError
-from kafka_rolling_restart.hosts import guard as guards
+from kafka_rolling_restart.hosts import guard as guard_module
 from kafka_rolling_restart.hosts.guard import Guard
 from tests.simulation.clock import FOREVER
 from tests.simulation.machine import Program
@@ -24,12 +24,16 @@ from tests.simulation.schedule import Schedule
 from tests.simulation.world import World
 from tests.support.local.query_script import run_query
 
-MOMENT_S = 90.0
-JAVA = "#!/bin/sh\necho $$ >> {started}\nexec 2>&- <&- >&-\nwhile sleep 0.05; do :; done\n"
+TIMEOUT_S = 90.0
+UNKNOWN_PID = 0  # what the run sends if the host does not show the node's process
+# The `command_runs` query responds with the exit code of pgrep.
+MATCH = "found 0"
+NO_MATCH = "found 1"
+FAKE_JAVA = "#!/bin/sh\necho $$ >> {started}\nexec 2>&- <&- >&-\nwhile sleep 0.05; do :; done\n"
 
 
-class Pipe:
-    """What is between us and a host: here, the shell of this machine."""
+class LocalSession:
+    """A stand-in for an SSH session, which runs the command in a local shell."""
 
     def __init__(self, command: str, script: str) -> None:
         self.program = subprocess.Popen(
@@ -56,132 +60,174 @@ class Pipe:
 
 
 class Machine:
-    """A host with one node, whose start command writes down each process that it makes."""
+    """A host with a node and one neighbour. Every node process records its PID in a file."""
 
-    def __init__(self, folder: Path) -> None:
-        # else it meets the guards and the nodes of other tests
-        self.name, self.pattern = f"broker 1 ({folder})", f"kafka[.]Kafka {folder}/"
-        self._started = folder / "started"
-        self._java = folder / "java"
-        self._java.write_text(JAVA.format(started=self._started))
+    def __init__(self, directory: Path) -> None:
+        # The directory makes these unique, so they do not match the processes of other tests.
+        self.name = f"broker 1 ({directory})"
+        self.pattern = f"kafka[.]Kafka {directory}/"
+        self._pid_file = directory / "started"
+        self._java = directory / "java"
+        self._java.write_text(FAKE_JAVA.format(started=self._pid_file))
         self._java.chmod(0o755)
-        self.line = f"{shlex.quote(str(self._java))} -cp x kafka.Kafka {folder}/server.properties"
-        self.others = [
-            subprocess.Popen([str(self._java), "kafka.Kafka", f"{folder}/other.properties"])
+        self.start_command = (
+            f"{shlex.quote(str(self._java))} -cp x kafka.Kafka {directory}/server.properties"
+        )
+        self.neighbours = [
+            subprocess.Popen([str(self._java), "kafka.Kafka", f"{directory}/other.properties"])
         ]
-        self.node = subprocess.Popen(shlex.split(self.line))
+        self.node = subprocess.Popen(shlex.split(self.start_command))
         wait_until(lambda: len(self.pids) == 2)
-        self.pipe: Pipe | None = None
-        self.pipes: list[Pipe] = []
+        self.session: LocalSession | None = None
+        self.sessions: list[LocalSession] = []
 
     @property
     def pids(self) -> list[int]:
-        return [int(one) for one in self._started.read_text().split()] if self.started else []
+        if not self._pid_file.exists():
+            return []
+        return [int(pid) for pid in self._pid_file.read_text().split()]
 
     @property
-    def started(self) -> bool:
-        return self._started.exists()
+    def starts(self) -> int:
+        """The number of processes that were started after the node and its neighbour."""
+        return len(self.pids) - 2
 
-    def talk(self, command: str, script: str) -> Pipe:
-        self.pipe = Pipe(command, script)
-        self.pipes.append(self.pipe)
-        return self.pipe
+    def talk(self, command: str, script: str) -> LocalSession:
+        self.session = LocalSession(command, script)
+        self.sessions.append(self.session)
+        return self.session
 
     def stop(self) -> None:
         self.node.terminate()
         self.node.wait()
 
-    def look_again(self) -> None:
-        """Post the guard of another run, which rests."""
-        first = self.pipe
-        Guard(self).post(self.name, self.pattern, self.line)  # type: ignore[arg-type]
-        self.pipe = first
-        for _ in range(10):  # in which the first one looks several times
+    def stop_neighbour(self) -> None:
+        self.neighbours[0].terminate()
+        self.neighbours[0].wait()
+
+    def launch_next_guard(self) -> None:
+        """Launch the guard of another run, without arming it."""
+        first_session = self.session
+        Guard(self).post(self.name, self.pattern, self.start_command)  # type: ignore[arg-type]
+        self.session = first_session
+        for _ in range(10):  # long enough for several checks by the first guard
             time.sleep(0.05)
 
-    def hang(self) -> None:
-        """Run the command of a task that does not end."""
+    def run_hanging_task(self) -> None:
+        """Run a task command that never exits."""
         name = f"kafka-rolling-restart-task-{crc32(self.name.encode()):x}-1"
-        line = ["sh", "-c", f": {name}; read line"]
-        self.others.append(subprocess.Popen(line, stdin=subprocess.PIPE))
+        command = ["sh", "-c", f": {name}; read line"]
+        self.neighbours.append(subprocess.Popen(command, stdin=subprocess.PIPE))
 
-    def stop_slowly(self) -> None:
-        """Stop the node by a script that kills whatever runs some time later."""
+    def stop_and_kill_next_process(self) -> None:
+        """Stop the node with a script that also kills the next process to be started."""
         name = f"kafka-rolling-restart-stop-{crc32(self.name.encode()):x}-1"
-        started, count = shlex.quote(str(self._started)), len(self.pids)
-        kill = f"while [ $(wc -l < {started}) = {count} ]; do sleep 0.1; done\nsleep 1\n"
-        kill += f"tail -n 1 {started} | xargs kill -9"
-        self.others.append(subprocess.Popen(["sh", "-c", f": {name}\n{kill}\n:"]))
+        pid_file = shlex.quote(str(self._pid_file))
+        count = len(self.pids)
+        kill_script = f"while [ $(wc -l < {pid_file}) = {count} ]; do sleep 0.1; done\nsleep 1\n"
+        kill_script += f"tail -n 1 {pid_file} | xargs kill -9"
+        self.neighbours.append(subprocess.Popen(["sh", "-c", f": {name}\n{kill_script}\n:"]))
         self.stop()
 
-    def end(self) -> None:
-        for pipe in self.pipes:
+    def close(self) -> None:
+        for session in self.sessions:
             with suppress(ProcessLookupError):
-                os.killpg(pipe.program.pid, signal.SIGKILL)
+                os.killpg(session.program.pid, signal.SIGKILL)
         for pid in self.pids:
             subprocess.run(["kill", str(pid)], check=False, capture_output=True)
-        for one in (self.node, *self.others):
-            one.terminate()
-            one.wait()
+        for process in (self.node, *self.neighbours):
+            process.terminate()
+            process.wait()
 
 
-def wait_until(is_so: Callable[[], bool]) -> None:
-    until = time.monotonic() + MOMENT_S
-    while not is_so():
-        assert time.monotonic() < until
+def wait_until(condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
+    while not condition():
+        assert time.monotonic() < deadline
         time.sleep(0.02)
+
+
+def replace_once(text: str, old: str, new: str) -> str:
+    """Replace ``old``, and fail unless it occurs exactly once."""
+    count = text.count(old)
+    assert count == 1, f"expected one occurrence of {old!r}, found {count}"
+    return text.replace(old, new)
+
+
+def patch_script(monkeypatch: pytest.MonkeyPatch, old: str, new: str) -> None:
+    """Edit `guard.sh` for the guards that this test launches from now on."""
+    monkeypatch.setattr(guard_module, "SCRIPT", replace_once(guard_module.SCRIPT, old, new))
+
+
+def set_script_constant(monkeypatch: pytest.MonkeyPatch, name: str, *, old: int, new: int) -> None:
+    # The surrounding whitespace prevents a match within a longer name or number.
+    patch_script(monkeypatch, old=f"\n{name}={old} ", new=f"\n{name}={new} ")
 
 
 @pytest.fixture
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Machine]:
-    quick = guards.SCRIPT.replace("SILENT_S=120", "SILENT_S=1").replace('"$POLL_S"', "0.1")
-    assert quick.count("_S=") == 2 and quick != guards.SCRIPT
-    quick = quick.replace("enough=110", "enough=20").replace("enough=40", "enough=20")
-    monkeypatch.setattr(guards, "SCRIPT", quick)
-    found = Machine(tmp_path)
-    yield found
-    found.end()
+    """Yield a local machine, and shorten the guard's waits from minutes to seconds."""
+    set_script_constant(monkeypatch, "SILENT_S", old=120, new=1)
+    set_script_constant(monkeypatch, "CHECKS_UNTIL_STABLE", old=40, new=20)
+    set_script_constant(monkeypatch, "CHECKS_UNTIL_STABLE_ON_SHARED_HOST", old=110, new=20)
+    # Only the sleep is shortened, because the script also uses POLL_S in integer arithmetic.
+    patch_script(monkeypatch, old='"$POLL_S"', new="0.1")
+    assert guard_module.SCRIPT.count("_S=") == 2, (
+        "guard.sh has a new duration, which may need shortening"
+    )
+
+    local_machine = Machine(tmp_path)
+    yield local_machine
+    local_machine.close()
 
 
-def watched(machine: Machine, limit: float = 60.0) -> Guard:
-    guard = Guard(machine)  # type: ignore[arg-type]
-    guard.post(machine.name, machine.pattern, machine.line)
-    for _ in range(2):  # when it answers, it has looked at the process
+def arm(guard: Guard, pid: int, limit: float = 60.0) -> None:
+    """Arm the guard twice. Its response in between shows that it has identified the process."""
+    for _ in range(2):
         assert guard.rest()
-        guard.watch(machine.node.pid, limit)
+        guard.watch(pid, limit)
+
+
+def armed_guard(machine: Machine, limit: float = 60.0) -> Guard:
+    guard = Guard(machine)  # type: ignore[arg-type]
+    guard.post(machine.name, machine.pattern, machine.start_command)
+    arm(guard, machine.node.pid, limit)
     return guard
 
 
 class SimulatedMachine:
-    """The same in the simulation, where ``GuardScript`` does what `guard.sh` does."""
+    """The simulated counterpart of `Machine`, in which ``GuardScript`` models `guard.sh`."""
 
     def __init__(self) -> None:
         self._world = World(Schedule())
         self._node = self._world.servers[0]
         self.node = self._node.jvm
-        self.name, self.pattern, self.line = "broker 1 (n1)", "", ""
-        self._way = self._world.ssh_host_for(self._node)
-        self.talk = self._way.talk
+        self.name = "broker 1 (n1)"
+        self.pattern = ""
+        self.start_command = ""
+        self._ssh_host = self._world.ssh_host_for(self._node)
+        self.talk = self._ssh_host.talk
 
     def stop(self) -> None:
         self._node.terminate()
         self.wait(5.0)
 
-    def look_again(self) -> None:
-        Guard(self).post(self.name, self.pattern, self.line)  # type: ignore[arg-type]
+    def launch_next_guard(self) -> None:
+        Guard(self).post(self.name, self.pattern, self.start_command)  # type: ignore[arg-type]
         self.wait(10.0)
 
-    def hang(self) -> None:
+    def run_hanging_task(self) -> None:
         self._run("task", FOREVER)
 
-    def stop_slowly(self) -> None:
+    def stop_and_kill_next_process(self) -> None:
         self._run("stop", self._world.clock.now() + 120.0)
         self._world.clock.call_later(120.0, lambda: self._node.crash(self._node.jvm))
         self.stop()
 
     def _run(self, verb: str, ends_at: float) -> None:
         program = Program(f"kafka-rolling-restart-{verb}-1", FOREVER)
-        program.server, program.ends_at = self._node, ends_at
+        program.server = self._node
+        program.ends_at = ends_at
         self._world.machine_of(self._node).programs.append(program)
 
     def wait(self, seconds: float) -> None:
@@ -195,47 +241,57 @@ class SimulatedMachine:
 
 @pytest.mark.parametrize("is_real", [True, False], ids=["guard.sh", "simulated"])
 @pytest.mark.parametrize(
-    ("steps", "starts"),
+    ("steps", "expected_starts"),
     [
-        ("stop cut", 1),
-        ("cut stop", 1),
-        ("stop silence", 1),
-        ("stop task cut", 1),
-        ("stop rest cut", 0),
-        ("rest cut", 0),
-        ("cut", 0),
-        ("cut next stop", 1),
-        ("stop hang cut", 1),
-        ("script cut", 2),
+        (["stop", "disconnect"], 1),
+        (["disconnect", "stop"], 1),
+        (["stop", "go silent"], 1),
+        (["stop", "allow tasks", "disconnect"], 1),
+        (["stop", "disarm", "disconnect"], 0),
+        (["disarm", "disconnect"], 0),
+        (["disconnect"], 0),
+        (["disconnect", "begin the next run", "stop"], 1),
+        (["stop", "run a hanging task", "disconnect"], 1),
+        (["stop, and kill the next process", "disconnect"], 2),
     ],
 )
 def test_simulated_guard_matches_the_real_guard(
-    steps: str, starts: int, is_real: bool, machine: Machine, monkeypatch: pytest.MonkeyPatch
+    steps: list[str],
+    expected_starts: int,
+    is_real: bool,
+    machine: Machine,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(guards, "ENDS_S", 60.0)
-    monkeypatch.setattr(
-        guards, "SCRIPT", guards.SCRIPT.replace("CHECKS_AFTER_TASK=40", "CHECKS_AFTER_TASK=2")
-    )
-    simulated = SimulatedMachine()
-    guard = watched(machine if is_real else simulated, limit=60.0)  # type: ignore[arg-type]
-    for step in steps.split():
-        if step == "stop":
-            (machine if is_real else simulated).stop()
-        elif step == "script":
-            (machine if is_real else simulated).stop_slowly()
-        elif step == "silence":
-            if not is_real:  # the real one is quick, and waited for at the end
-                simulated.wait(130.0)
-        elif step == "next":  # another run looks at the node, before it may stop it
-            (machine if is_real else simulated).look_again()
-        elif step == "hang":  # a task, whose time limit is 30 s
-            (machine if is_real else simulated).hang()
-            guard.allow_tasks(30.0)
-        else:
-            {"cut": guard.close, "rest": guard.rest, "task": guard.allow_tasks}[step]()
+    monkeypatch.setattr(guard_module, "ENDS_S", 60.0)
+    set_script_constant(monkeypatch, "CHECKS_AFTER_TASK", old=40, new=2)
+    host = machine if is_real else SimulatedMachine()
+    guard = armed_guard(host, limit=60.0)  # type: ignore[arg-type]
+
+    def go_silent() -> None:
+        if isinstance(host, SimulatedMachine):  # the real guard times out during the final wait
+            host.wait(seconds=130.0)
+
+    def run_hanging_task() -> None:
+        host.run_hanging_task()
+        guard.allow_tasks(limit=30.0)
+
+    actions = {
+        "stop": host.stop,
+        "stop, and kill the next process": host.stop_and_kill_next_process,
+        "begin the next run": host.launch_next_guard,
+        "go silent": go_silent,
+        "run a hanging task": run_hanging_task,
+        "disconnect": guard.close,
+        "disarm": guard.rest,
+        "allow tasks": guard.allow_tasks,
+    }
+
+    for step in steps:
+        actions[step]()
     if is_real:
-        has_ended(machine)
-    assert (len(machine.pids) - 2 if is_real else simulated.starts) == starts
+        wait_for_guard_exit(machine)
+
+    assert host.starts == expected_starts
 
 
 @pytest.mark.parametrize("has_pgrep", [True, False])
@@ -246,384 +302,422 @@ def test_guard_waits_for_an_orphaned_task_before_starting_the_node(
         (tmp_path / "pgrep").write_text("#!/bin/sh\nexit 127\n")
         (tmp_path / "pgrep").chmod(0o755)
         monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    monkeypatch.setattr(
-        guards, "SCRIPT", guards.SCRIPT.replace("CHECKS_AFTER_TASK=40", "CHECKS_AFTER_TASK=2")
-    )
-    guard = watched(machine)
+    set_script_constant(monkeypatch, "CHECKS_AFTER_TASK", old=40, new=2)
+    guard = armed_guard(machine)
     machine.stop()
     assert guard.allow_tasks()
-    key = f"{crc32(machine.name.encode()):x}"
-    line = f": kafka-rolling-restart-task-{key}-1; sleep 60; :"
-    command = subprocess.Popen(["sh", "-c", line])
+
+    node_key = f"{crc32(machine.name.encode()):x}"
+    task_command = f": kafka-rolling-restart-task-{node_key}-1; sleep 60; :"
+    task = subprocess.Popen(["sh", "-c", task_command])
     guard.close()
-    for _ in range(20):  # in which it looks several times
+    for _ in range(20):  # long enough for several checks by the guard
         time.sleep(0.1)
-    is_started = len(machine.pids) > 2
-    subprocess.run(["pkill", "-P", str(command.pid)], check=True)
-    command.wait()
-    has_ended(machine)
-    assert not is_started and len(machine.pids) == 3
+    was_started_during_task = machine.starts > 0
+    subprocess.run(["pkill", "-P", str(task.pid)], check=True)
+    task.wait()
+    wait_for_guard_exit(machine)
+    assert not was_started_during_task
+    assert machine.starts == 1
 
 
 def test_guard_also_starts_other_nodes_that_the_stop_took_down(machine: Machine) -> None:
     guard = Guard(machine)  # type: ignore[arg-type]
-    other = machine.line.replace("server.properties", "again.properties")
-    guard.post(machine.name, machine.pattern, machine.line, [f"{other} &"])
-    for _ in range(2):
-        assert guard.rest()
-        guard.watch(machine.node.pid, 60.0)
-    machine.others[0].terminate()
-    machine.others[0].wait()
+    start_neighbour = replace_once(machine.start_command, "server.properties", "again.properties")
+    guard.post(
+        machine.name, machine.pattern, machine.start_command, others=[f"{start_neighbour} &"]
+    )
+    arm(guard, machine.node.pid)
+
+    machine.stop_neighbour()
     machine.stop()
     guard.close()
-    wait_until(lambda: len(machine.pids) >= 4)
+    wait_until(lambda: machine.starts >= 2)
 
 
 def test_node_stopped_by_another_run_is_left_to_the_newer_guard(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A task may be at work there, such as an upgrade."""
-    other = machine.line.replace("server.properties", "again.properties")
-    older, younger = Guard(machine), Guard(machine)  # type: ignore[arg-type]
-    older.post(machine.name, machine.pattern, machine.line, [f"{other} &"])
-    # this run is alive, however slow this machine is
-    monkeypatch.setattr(guards, "SCRIPT", guards.SCRIPT.replace("SILENT_S=1 ", "SILENT_S=60 "))
-    younger.post(f"another {machine.name}", machine.pattern, other)
-    for guard, process in 2 * ((older, machine.node), (younger, machine.others[0])):
-        assert guard.rest()  # when it answers, it has looked at the processes
-        guard.watch(process.pid, 60.0)
-    machine.others[0].terminate()
-    machine.others[0].wait()
-    older.close()
-    for _ in range(60):  # in which the older one would have started it several times
+    """The other run may be running a task on that node, such as an upgrade."""
+    start_neighbour = replace_once(machine.start_command, "server.properties", "again.properties")
+    older_guard = Guard(machine)
+    newer_guard = Guard(machine)  # type: ignore[arg-type]
+    older_guard.post(
+        machine.name, machine.pattern, machine.start_command, others=[f"{start_neighbour} &"]
+    )
+    # The newer guard must not treat its run as dead, even on a slow test machine.
+    set_script_constant(monkeypatch, "SILENT_S", old=1, new=60)
+    newer_guard.post(f"another {machine.name}", machine.pattern, start_neighbour)
+    for _ in range(2):  # a guard's second response shows that it has identified its process
+        for guard, process in ((older_guard, machine.node), (newer_guard, machine.neighbours[0])):
+            assert guard.rest()
+            guard.watch(process.pid, limit=60.0)
+
+    machine.stop_neighbour()
+    older_guard.close()
+    for _ in range(60):  # long enough for the older guard to send several start commands
         time.sleep(0.1)
-    assert len(machine.pids) == 2
+    assert machine.starts == 0
 
 
-@pytest.mark.parametrize("is_seen", [True, False])
+@pytest.mark.parametrize("is_process_visible", [True, False])
 def test_a_unit_that_stays_active_without_a_process_is_stopped_before_its_start(
-    machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_seen: bool
+    machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_process_visible: bool
 ) -> None:
-    """A start alone would do nothing, and end with status 0. A node that nobody sees may run."""
-    exited = tmp_path / "exited"
+    """A start command alone would do nothing, and exit with code 0. A node whose process was never
+    visible is not stopped, because it may be running."""
+    exited_flag = tmp_path / "exited"
     systemctl = tmp_path / "systemctl"
     systemctl.write_text(
-        f"#!/bin/sh\n[ -e {exited} ] && echo SubState=exited || echo SubState=dead\n"
+        f"#!/bin/sh\n[ -e {exited_flag} ] && echo SubState=exited || echo SubState=dead\n"
     )
     systemctl.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    start = f"echo >> {tmp_path}/starts; [ -e {exited} ] || exec {machine.line}"
+    start_command = (
+        f"echo >> {tmp_path}/starts; [ -e {exited_flag} ] || exec {machine.start_command}"
+    )
     guard = Guard(machine)  # type: ignore[arg-type]
-    stop = f"echo >> {tmp_path}/stops; rm {exited}"
-    guard.post(machine.name, machine.pattern, start, unit="kafka", stop=stop)
-    for _ in range(2):
-        assert guard.rest()
-        guard.watch(machine.node.pid if is_seen else 0, 60.0)
-    exited.touch()
+    stop = f"echo >> {tmp_path}/stops; rm {exited_flag}"
+    guard.post(machine.name, machine.pattern, start_command, unit="kafka", stop=stop)
+    arm(guard, pid=machine.node.pid if is_process_visible else UNKNOWN_PID)
+
+    exited_flag.touch()
     machine.stop()
     guard.close()
-    if not is_seen:
+    if not is_process_visible:
         wait_until((tmp_path / "starts").exists)
         assert not (tmp_path / "stops").exists()
         return
-    has_ended(machine)
-    assert len(machine.pids) == 3 and (tmp_path / "stops").read_text() == "\n"
+    wait_for_guard_exit(machine)
+    assert machine.starts == 1
+    assert (tmp_path / "stops").read_text() == "\n"
 
 
-def has_ended(machine: Machine) -> None:
-    """Wait until nothing of the guard is left."""
-    assert machine.pipe is not None
-    machine.pipe.program.wait(MOMENT_S)
+def wait_for_guard_exit(machine: Machine) -> None:
+    assert machine.session is not None
+    machine.session.program.wait(TIMEOUT_S)
 
 
-@pytest.mark.parametrize("is_cut", [False, True], ids=["killed", "network cut"])
-def test_stopped_node_is_started_once_when_heartbeats_stop(machine: Machine, is_cut: bool) -> None:
-    guard = watched(machine)
-    if not is_cut:
+@pytest.mark.parametrize("is_network_cut", [False, True], ids=["killed", "network cut"])
+def test_stopped_node_is_started_once_when_heartbeats_stop(
+    machine: Machine, is_network_cut: bool
+) -> None:
+    guard = armed_guard(machine)
+    if not is_network_cut:
         guard.close()
     time.sleep(0.1)
-    assert len(machine.pids) == 2  # it waits until the old process has ended
+    assert machine.starts == 0  # the guard waits until the old process has exited
+
     machine.stop()
-    has_ended(machine)
-    assert len(machine.pids) == 3
-    if is_cut:
+    wait_for_guard_exit(machine)
+    assert machine.starts == 1
+
+    if is_network_cut:
         assert guard.has_acted()
 
 
 def test_guard_starts_nothing_during_heartbeats_or_after_a_normal_end(machine: Machine) -> None:
-    guard = watched(machine)
+    guard = armed_guard(machine)
     machine.stop()
     for _ in range(15):
         guard.send_heartbeat()
         time.sleep(0.1)
     assert guard.rest()
+
     guard.close()
-    has_ended(machine)
-    assert len(machine.pids) == 2
+    wait_for_guard_exit(machine)
+    assert machine.starts == 0
 
 
 def test_guard_does_not_match_pkill_f_kafka(
     machine: Machine,
 ) -> None:
-    """Such as `pkill -f kafka`."""
-    watched(machine)
-    assert machine.pipe is not None
-    session = str(machine.pipe.program.pid)
-    for pattern, is_found in (("guard", True), ("kafka", False)):
-        found = subprocess.run(["pgrep", "-s", session, "-f", pattern], capture_output=True)
-        assert bool(found.stdout) is is_found
+    """The stop command may be `pkill -f kafka`, which must not kill the guard."""
+    armed_guard(machine)
+    assert machine.session is not None
+
+    session_id = str(machine.session.program.pid)
+    for pattern, should_match in (("guard", True), ("kafka", False)):
+        pgrep = subprocess.run(["pgrep", "-s", session_id, "-f", pattern], capture_output=True)
+        assert bool(pgrep.stdout) is should_match
 
 
 def test_orphaned_guard_does_not_start_the_node_during_the_next_run(
     machine: Machine,
 ) -> None:
-    lost = watched(machine)  # all connections broke before the stop was sent
-    first = machine.pipe
-    assert lost.has_acted()
-    guard = watched(machine)
+    orphaned_guard = armed_guard(machine)  # all connections broke before the stop was sent
+    orphaned_session = machine.session
+    assert orphaned_guard.has_acted()
+
+    guard = armed_guard(machine)
     machine.stop()
     assert guard.rest()  # a task runs now
-    assert first is not None and first.program.wait(MOMENT_S) == -signal.SIGTERM
-    for _ in range(5):  # in which it would have looked, and started the node
+    assert orphaned_session is not None
+    assert orphaned_session.program.wait(TIMEOUT_S) == -signal.SIGTERM
+
+    for _ in range(5):  # long enough for a surviving guard to start the node
         time.sleep(0.1)
-    assert len(machine.pids) == 2
+    assert machine.starts == 0
 
 
 def test_only_the_newer_of_two_orphaned_guards_starts_the_node(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """They may belong to two logins, which cannot end each other's processes."""
-    monkeypatch.setattr(guards, "SCRIPT", guards.SCRIPT.replace('kill "$pid"', ":"))
-    older, younger = watched(machine), watched(machine)
-    younger.close()
-    older.close()
-    assert machine.pipes[0].program.wait(MOMENT_S) == 0 and len(machine.pids) == 2
+    """The guards may belong to different users, who cannot kill each other's processes."""
+    patch_script(monkeypatch, old='kill "$pid"', new=":")
+    older_guard = armed_guard(machine)
+    newer_guard = armed_guard(machine)
+    newer_guard.close()
+    older_guard.close()
+    assert machine.sessions[0].program.wait(TIMEOUT_S) == 0
+    assert machine.starts == 0
+
     machine.stop()
-    has_ended(machine)
-    assert len(machine.pids) == 3
+    wait_for_guard_exit(machine)
+    assert machine.starts == 1
 
 
 def test_node_without_a_known_pid_is_started_once(machine: Machine) -> None:
-    """Metrics of a container tell its own pid; a start command may be a restart."""
+    """A container's metrics do not report the PID on the host. A second start command could do
+    harm, because it may be a restart."""
     guard = Guard(machine)  # type: ignore[arg-type]
-    # which other tests on this machine do not match
-    guard.post(machine.name, shlex.split(machine.line)[-1], machine.line)
+    # The path of the properties file does not match the nodes of other tests.
+    unique_pattern = shlex.split(machine.start_command)[-1]
+    guard.post(machine.name, unique_pattern, machine.start_command)
     machine.stop()
-    guard.watch(0, 60.0)
-    for _ in range(5):  # in which it looks who is there
+    guard.watch(UNKNOWN_PID, limit=60.0)
+    for _ in range(5):  # long enough for the guard to list the running processes
         time.sleep(0.1)
     guard.close()
-    has_ended(machine)
-    assert len(machine.pids) == 3
+    wait_for_guard_exit(machine)
+
+    assert machine.starts == 1
 
 
 def test_resting_guard_survives_the_login_shell_timeout(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TMOUT", "1")
-    monkeypatch.setattr(guards, "COMMAND", guards.COMMAND.replace("sh -c", "bash -c", 1))
-    guard = watched(machine)
+    monkeypatch.setattr(
+        guard_module, "COMMAND", replace_once(guard_module.COMMAND, "sh -c", "bash -c")
+    )
+    guard = armed_guard(machine)
     assert guard.rest()
-    assert machine.pipe is not None
+    assert machine.session is not None
+
     with pytest.raises(subprocess.TimeoutExpired):
-        machine.pipe.program.wait(1.5)
+        machine.session.program.wait(timeout=1.5)
 
 
 def test_a_node_that_was_never_stopped_is_left_alone(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(guards, "ENDS_S", 1.0)
-    watched(machine, limit=1).close()
-    has_ended(machine)
-    assert machine.node.poll() is None and len(machine.pids) == 2
+    monkeypatch.setattr(guard_module, "ENDS_S", 1.0)
+    armed_guard(machine, limit=1).close()
+    wait_for_guard_exit(machine)
+
+    assert machine.node.poll() is None
+    assert machine.starts == 0
 
 
 def test_neighbour_with_the_same_command_line_is_not_taken_for_the_node(machine: Machine) -> None:
     """Each of two nodes may have its server.properties in its own working directory."""
-    machine.others.append(subprocess.Popen(shlex.split(machine.line)))
-    wait_until(lambda: len(machine.pids) == 3)
-    watched(machine).close()
+    machine.neighbours.append(subprocess.Popen(shlex.split(machine.start_command)))
+    wait_until(lambda: machine.starts == 1)
+    armed_guard(machine).close()
     machine.stop()
-    has_ended(machine)
-    assert len(machine.pids) == 4
+    wait_for_guard_exit(machine)
+
+    assert machine.starts == 2  # one by this test, and one by the guard
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only root can be another user")
 def test_process_of_another_user_is_not_taken_for_the_node(machine: Machine) -> None:
-    guard = watched(machine)
-    words = ["java", "-f", "/dev/null", "--", *shlex.split(machine.line)[1:]]
-    with tempfile.TemporaryDirectory() as name:
-        Path(name).chmod(0o755)
-        program = shutil.copy(str(shutil.which("tail")), f"{name}/java")
-        false = subprocess.Popen(words, executable=program, user=4242, stderr=subprocess.DEVNULL)
-        machine.others.append(false)
+    guard = armed_guard(machine)
+    arguments = ["java", "-f", "/dev/null", "--", *shlex.split(machine.start_command)[1:]]
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory).chmod(0o755)
+        program = shutil.copy(str(shutil.which("tail")), f"{directory}/java")
+        impostor = subprocess.Popen(
+            arguments, executable=program, user=4242, stderr=subprocess.DEVNULL
+        )
+        machine.neighbours.append(impostor)
         machine.stop()
         guard.close()
-        has_ended(machine)
-        false.kill()
-    assert len(machine.pids) == 3
+        wait_for_guard_exit(machine)
+        impostor.kill()
+
+    assert machine.starts == 1
 
 
 def test_heartbeat_is_never_sent_after_rest() -> None:
-    said: list[str] = []
+    sent_lines: list[str] = []
 
-    class Slow:
+    class SlowSession:
         def say(self, line: str) -> None:
-            if line.startswith("watch") and said:
+            if line.startswith("watch") and sent_lines:
+                # Disarm the guard while the heartbeat is still being sent.
                 threading.Thread(target=guard.rest).start()
                 time.sleep(0.05)
-            said.append(line)
+            sent_lines.append(line)
 
         def prints(self, *_answer: object) -> bool:
             return True
 
-    guard = Guard(Slow())  # type: ignore[arg-type]
-    guard._talk = Slow()  # type: ignore[assignment]
-    guard.watch(1, 60)
+    guard = Guard(SlowSession())  # type: ignore[arg-type]
+    guard._talk = SlowSession()  # type: ignore[assignment]
+    guard.watch(pid=1, limit=60)
     guard.send_heartbeat()
-    wait_until(lambda: len(said) == 3)
+    wait_until(lambda: len(sent_lines) == 3)
     guard.send_heartbeat()
-    assert said == ["watch 1 600", "watch 1 600", "rest"]
+    assert sent_lines == ["watch 1 600", "watch 1 600", "rest"]
 
 
 def test_responsive_guard_is_kept_and_unresponsive_guard_is_replaced() -> None:
-    said: list[str] = []
-    answers = [True, True, True, True, False, True, False]
+    sent_lines: list[str] = []
+    # Whether each expected response arrives. The fifth is lost, so the guard is replaced.
+    responses = [True, True, True, True, False, True, False]
 
-    class Answering:
-        def talk(self, _command: str, _script: str) -> "Answering":
-            said.append("script")
+    class ScriptedSession:
+        def talk(self, _command: str, _script: str) -> "ScriptedSession":
+            sent_lines.append("script")
             return self
 
         def say(self, line: str) -> None:
-            said.append(line)
+            sent_lines.append(line)
 
         def prints(self, *_answer: object) -> bool:
-            return answers.pop(0)
+            return responses.pop(0)
 
         def close(self) -> None:
-            said.append("close")
+            sent_lines.append("close")
 
-    guard = Guard(Answering())  # type: ignore[arg-type]
-    guard.post("broker 1", "x", "start")
+    guard = Guard(ScriptedSession())  # type: ignore[arg-type]
+    guard.post("broker 1", pattern="x", start="start")
     assert guard.allow_tasks()
-    guard.watch(1, 60)
-    assert guard.allow_tasks(90.0)
-    guard.post("broker 1", "x", "start")
-    assert said == ["script", "rest", "watch 1 600", "task 1 600 1 90", "task 1 600 2 90"]
-    guard.post("broker 1", "x", "start")
-    assert said[5:] == ["task 1 600 3 90", "close", "script", "task 1 600 3 90"]
+    guard.watch(pid=1, limit=60)
+    assert guard.allow_tasks(limit=90.0)
+    guard.post("broker 1", pattern="x", start="start")
+    assert sent_lines == ["script", "rest", "watch 1 600", "task 1 600 1 90", "task 1 600 2 90"]
+    guard.post("broker 1", pattern="x", start="start")
+    assert sent_lines[5:] == ["task 1 600 3 90", "close", "script", "task 1 600 3 90"]
     assert not guard.has_acted()
 
 
 def test_hidden_node_is_still_started(machine: Machine) -> None:
     guard = Guard(machine)  # type: ignore[arg-type]
-    # which other tests on this machine do not match
-    guard.post(machine.name, shlex.split(machine.line)[-1], machine.line)
-    guard.watch(0, 60)
+    # The path of the properties file does not match the nodes of other tests.
+    unique_pattern = shlex.split(machine.start_command)[-1]
+    guard.post(machine.name, unique_pattern, machine.start_command)
+    guard.watch(UNKNOWN_PID, limit=60)
     machine.stop()
     guard.close()
-    wait_until(lambda: len(machine.pids) == 3)
+    wait_until(lambda: machine.starts == 1)
 
 
 def test_restart_command_is_sent_only_once_to_a_hidden_node(
     machine: Machine, tmp_path: Path
 ) -> None:
-    """It may be recovering its logs, and would begin again."""
+    """The node may be recovering its logs, and a second restart would interrupt that."""
     guard = Guard(machine)  # type: ignore[arg-type]
     guard.post(machine.name, f"nothing like {tmp_path}", f"echo restart >> {tmp_path}/sent")
-    guard.watch(0, 60)
+    guard.watch(UNKNOWN_PID, limit=60)
     guard.close()
-    has_ended(machine)
+    wait_for_guard_exit(machine)
+
     assert (tmp_path / "sent").read_text() == "restart\n"
 
 
 def test_running_node_with_a_custom_launcher_is_not_started(
     machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its unit shows that it is the node, such as with a launcher of its own."""
-    cgroup, ended = tmp_path / "cgroup", tmp_path / "ended"
+    """The command line does not match the pattern, but the unit identifies the process."""
+    cgroup = tmp_path / "cgroup"
+    started_while_running = tmp_path / "ended"
     cgroup.write_text("0::/system.slice/kafka.service\n")
-    script = guards.SCRIPT.replace('"/proc/$1/cgroup"', str(cgroup))
-    assert script != guards.SCRIPT
-    monkeypatch.setattr(guards, "SCRIPT", script)
+    patch_script(monkeypatch, old='"/proc/$1/cgroup"', new=str(cgroup))
     guard = Guard(machine)  # type: ignore[arg-type]
-    start = f"kill -0 {machine.node.pid} && touch {ended}; : restart; {machine.line}"
-    guard.post(machine.name, f"nothing like {tmp_path}", start)
-    for _ in range(2):
-        assert guard.rest()
-        guard.watch(machine.node.pid, 60.0)
+    flag_if_running = f"kill -0 {machine.node.pid} && touch {started_while_running}"
+    start_command = f"{flag_if_running}; : restart; {machine.start_command}"
+    guard.post(machine.name, f"nothing like {tmp_path}", start_command)
+    arm(guard, machine.node.pid)
+
     guard.close()
-    for _ in range(50):  # in which it looks many times
+    for _ in range(50):  # long enough for many checks by the guard
         time.sleep(0.1)
     machine.stop()
-    wait_until(lambda: len(machine.pids) > 2)
-    assert not ended.exists()
+    wait_until(lambda: machine.starts > 0)
+    assert not started_while_running.exists()
 
 
 def test_a_start_command_of_an_earlier_runs_guard_is_found_by_the_next_run(
     machine: Machine,
 ) -> None:
-    """It may give up, and end the node, while that run has another one down."""
+    """That command may time out and kill the node while the next run has another node down."""
     guard = Guard(machine)  # type: ignore[arg-type]
-    other = machine.others[0].pid  # the start command hangs for as long as this one runs
-    guard.post(machine.name, machine.pattern, f"{machine.line} & tail -f /dev/null --pid={other}")
-    for _ in range(2):
-        assert guard.rest()
-        guard.watch(machine.node.pid, 60.0)
-    name = f"kafka-rolling-restart-start-{crc32(machine.name.encode()):x}-"
-    assert "found 1" in run_query("sh", "command_runs", name)
+    neighbour_pid = machine.neighbours[0].pid  # the start command hangs for as long as it runs
+    guard.post(
+        machine.name,
+        machine.pattern,
+        f"{machine.start_command} & tail -f /dev/null --pid={neighbour_pid}",
+    )
+    arm(guard, machine.node.pid)
+
+    command_name = f"kafka-rolling-restart-start-{crc32(machine.name.encode()):x}-"
+    assert NO_MATCH in run_query("sh", "command_runs", command_name)
     machine.stop()
     guard.close()
-    has_ended(machine)
-    assert "found 0" in run_query("sh", "command_runs", name)
+    wait_for_guard_exit(machine)
+    assert MATCH in run_query("sh", "command_runs", command_name)
 
 
 def test_guard_that_cannot_be_launched_is_a_problem() -> None:
-    class Full:
-        def talk(self, _command: str, _script: str) -> Pipe:
+    class ShellWithoutSessions:
+        def talk(self, _command: str, _script: str) -> LocalSession:
             raise SshError("no more sessions")
 
-    guard = Guard(Full())  # type: ignore[arg-type]
-    guard.post(machine.name, "x", "start")
-    guard.watch(1, 60)
+    guard = Guard(ShellWithoutSessions())  # type: ignore[arg-type]
+    guard.post("broker 1", pattern="x", start="start")
+    guard.watch(pid=1, limit=60)
     guard.send_heartbeat()
-    assert guard.problem == "no more sessions" and not guard.has_acted()
-    assert guard.allow_tasks() and guard.rest()
+    assert guard.problem == "no more sessions"
+    assert not guard.has_acted()
+    assert guard.allow_tasks()
+    assert guard.rest()
 
 
 def test_unresponsive_guard_script_is_reported_and_disconnected() -> None:
-    said: list[str] = []
+    sent_lines: list[str] = []
 
-    class Silent:
-        def talk(self, _command: str, _script: str) -> "Silent":
+    class SilentSession:
+        def talk(self, _command: str, _script: str) -> "SilentSession":
             return self
 
         def prints(self, *_answer: object) -> bool:
             return False
 
         def close(self) -> None:
-            said.append("close")
+            sent_lines.append("close")
 
-    guard = Guard(Silent())  # type: ignore[arg-type]
-    guard.post("broker 1", "x", "start")
+    guard = Guard(SilentSession())  # type: ignore[arg-type]
+    guard.post("broker 1", pattern="x", start="start")
     assert guard.problem == "a script on the host timed out after 5 s"
-    assert said == ["close"]
+    assert sent_lines == ["close"]
 
 
 def test_program_that_reuses_the_pid_after_a_boot_is_not_the_node(
     machine: Machine, tmp_path: Path
 ) -> None:
-    """Else a node that the boot has started would be restarted again and again."""
+    """Otherwise, a node that was started at boot would be restarted repeatedly."""
     program = subprocess.Popen(["sleep", "60"])
-    machine.others.append(program)
-    guard, starts = Guard(machine), tmp_path / "starts"  # type: ignore[arg-type]
-    guard.post(machine.name, machine.pattern, f": restart; echo >> {starts}")
-    for _ in range(2):
-        assert guard.rest()
-        guard.watch(program.pid, 60.0)
+    machine.neighbours.append(program)
+    guard = Guard(machine)
+    start_log = tmp_path / "starts"  # type: ignore[arg-type]
+    guard.post(machine.name, machine.pattern, f": restart; echo >> {start_log}")
+    arm(guard, program.pid)
+
     program.terminate()
     program.wait()
     guard.close()
-    has_ended(machine)
-    assert starts.read_text() == "\n"
+    wait_for_guard_exit(machine)
+    assert start_log.read_text() == "\n"

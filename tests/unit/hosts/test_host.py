@@ -1,8 +1,11 @@
+"""A node's host: its preflight checks, sudo, and its stop and start commands."""
+
 import os
 import re
 import subprocess
 import threading
 import time
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -17,611 +20,850 @@ from kafka_rolling_restart.hosts.ssh.client import PRINT_BEGIN, _own_lines
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
+from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.settings.secret import Secret
 from tests.support.fakes.shell import IN_ENGLISH, FakeShell, finish
 
 JVM = Jvm(start_ms=0, uptime_ms=500_000, pid=77)
-LOOK = query_script("process", 77)
+# The `command_runs` query responds with the exit code of pgrep.
+COMMAND_RUNNING = "found 0"
+COMMAND_EXITED = "found 1"
+CONFIGURATION_QUERY = query_script("configuration", 77, "", "service", "kafka")
+PROCESS_QUERY = query_script("process", 77)
 
 
-def shown(age_s: int | None, state: str = "S", name: str = "java", *, more: str = "") -> str:
-    """Return what a host says of the process 77; with no age, it is not there."""
-    numbers, rest = "1 1 1 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0", "9 9 1 1 1 0 0 0 0"
-    us = f"self 9001 (sh) S {numbers} 500000000 {rest}"
-    told = ["clock 1764036000", us, "boot 5f2c7a1e", "ticks 100", f"init 1 (systemd) S {numbers} 3"]
+def process_response(
+    age_s: int | None, state: str = "S", name: str = "java", *, extra_line: str = ""
+) -> str:
+    """Return the host's response about PID 77. If ``age_s`` is None, the process does not exist."""
+    leading_fields = "1 1 1 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0"
+    trailing_fields = "9 9 1 1 1 0 0 0 0"
+    own_stat = f"self 9001 (sh) S {leading_fields} 500000000 {trailing_fields}"
+    lines = [
+        "clock 1764036000",
+        own_stat,
+        "boot 5f2c7a1e",
+        "ticks 100",
+        f"init 1 (systemd) S {leading_fields} 3",
+    ]
     if age_s is not None:
-        told.append(f"stat 77 ({name}) {state} {numbers} {500_000_000 - 100 * age_s} {rest}")
-    return "\n".join([more, *told, "end", more])
+        start_ticks = 500_000_000 - 100 * age_s
+        lines.append(f"stat 77 ({name}) {state} {leading_fields} {start_ticks} {trailing_fields}")
+    return "\n".join([extra_line, *lines, "end", extra_line])
 
 
-def host(shell: FakeShell, stop: str = "service kafka stop") -> Host:
+def codes_of(problems: Iterable[Problem]) -> list[str]:
+    return [problem.code for problem in problems]
+
+
+def make_host(shell: FakeShell, stop: str = "service kafka stop") -> Host:
     return Host(shell, stop, "service kafka start")
 
 
-def test_process_is_visible_only_if_it_is_a_live_java_of_matching_age() -> None:
-    for answer, visible in (
-        (shown(503), True),
-        (shown(530), True),  # metrics of many partitions take long
-        (shown(531), False),
-        (shown(503, more="sh: warning: setlocale"), True),
-        (shown(503, "Z"), False),  # it has ended, and only its parent has not looked
-        (shown(90000), False),  # another process with this pid
-        (shown(503, name="systemd-journal"), False),  # the pid is a container's
-        (shown(None), False),
+@pytest.mark.parametrize(
+    ("response", "is_visible"),
+    [
+        (process_response(age_s=503), True),  # the metrics report an uptime of 500 s
+        (process_response(age_s=530), True),  # reading the metrics of many partitions is slow
+        (process_response(age_s=531), False),
+        (process_response(age_s=503, extra_line="sh: warning: setlocale"), True),
+        (process_response(age_s=503, state="Z"), False),  # a zombie
+        (process_response(age_s=90000), False),  # another process with this pid
+        (process_response(age_s=503, name="systemd-journal"), False),  # the pid is a container's
+        (process_response(age_s=None), False),
         ("BusyBox v1.36", False),
         (None, False),
-    ):
-        shell = FakeShell({LOOK: (127, "") if answer is None else (0, answer)})
-        broker_host = host(shell)
-        found = broker_host.preflight(JVM)
-        assert (query_script("settings", 77) in shell.commands_run) is visible
-        assert found.is_process_visible is visible is broker_host.sees_process, answer
-        assert found.problems == ()
+    ],
+)
+def test_process_is_visible_only_if_it_is_a_live_java_of_matching_age(
+    response: str | None, is_visible: bool
+) -> None:
+    shell = FakeShell({PROCESS_QUERY: (127, "") if response is None else (0, response)})
+    host = make_host(shell)
+    readiness = host.preflight(JVM)
+
+    assert (query_script("settings", 77) in shell.commands_run) is is_visible
+    assert readiness.is_process_visible is is_visible
+    assert host.sees_process is is_visible
+    assert readiness.problems == ()
 
 
-def test_preflight_detects_a_broken_configuration_and_changed_files() -> None:
+@pytest.mark.parametrize("has_tasks", [False, True])
+def test_preflight_detects_a_broken_configuration_and_changed_files(has_tasks: bool) -> None:
+    """With tasks, a broken configuration is only a warning, because a task may correct it."""
     rejection = "check_broken Invalid value x for configuration y: z"
-    answers = {
-        LOOK: (0, shown(503)),
-        query_script("configuration", 77, "", "service", "kafka"): (
+    responses = {
+        PROCESS_QUERY: (0, process_response(age_s=503)),
+        CONFIGURATION_QUERY: (
             0,
             f"check_begun\n{rejection}\ncheck_finished\nmark 1\nend",
         ),
-        query_script("changes", 77, "/etc/x"): (0, shown(503, more="newest 1764035999 /etc/x")),
+        query_script("changes", 77, "/etc/x"): (
+            0,
+            process_response(age_s=503, extra_line="newest 1764035999 /etc/x"),
+        ),
     }
-    commands = ("service kafka stop", "service kafka start")
-    for has_tasks in (False, True):  # a task may correct it
-        node = Host(FakeShell(answers), *commands, paths=["/etc/x"], has_tasks=has_tasks)
-        found = node.preflight(JVM)
-        assert found.change == FileChange("/etc/x", is_newer=True)
-        assert [one.code for one in found.problems] == ["configuration-broken"] * (not has_tasks)
-        assert [one.code for one in found.warnings] == ["configuration-broken"] * has_tasks
-        assert not found.unchecked
-        assert bool(node.read_configuration(JVM).broken) is not has_tasks
-    assert node.preflight(None).change is None
-    silent = host(FakeShell({LOOK: (0, shown(503))}))
-    assert "inconclusive" in silent.preflight(JVM).unchecked[0].reason
+    host = Host(
+        FakeShell(responses),
+        "service kafka stop",
+        "service kafka start",
+        paths=["/etc/x"],
+        has_tasks=has_tasks,
+    )
+
+    readiness = host.preflight(JVM)
+
+    assert readiness.change == FileChange("/etc/x", is_newer=True)
+    assert codes_of(readiness.problems) == ([] if has_tasks else ["configuration-broken"])
+    assert codes_of(readiness.warnings) == (["configuration-broken"] if has_tasks else [])
+    assert not readiness.unchecked
+    assert bool(host.read_configuration(JVM).broken) is not has_tasks
+    assert host.preflight(jvm=None).change is None
+
+
+def test_configuration_check_without_a_response_is_inconclusive() -> None:
+    host = make_host(FakeShell({PROCESS_QUERY: (0, process_response(age_s=503))}))
+    assert "inconclusive" in host.preflight(JVM).unchecked[0].reason
 
 
 def test_stray_directory_is_an_urgent_warning() -> None:
     response = "check_begun\ncheck_stray_dir /data/orders-0.bak\ncheck_finished\nend"
-    query = query_script("configuration", 77, "", "service", "kafka")
-    shell = FakeShell({LOOK: (0, shown(503)), query: (0, response)})
+    shell = FakeShell(
+        {PROCESS_QUERY: (0, process_response(age_s=503)), CONFIGURATION_QUERY: (0, response)}
+    )
     readiness = Host(shell, "service kafka stop", "service kafka start").preflight(JVM)
     (warning,) = readiness.warnings
-    assert warning.is_urgent and "/data/orders-0.bak" in warning.text
+
+    assert warning.is_urgent
+    assert "/data/orders-0.bak" in warning.text
     assert not readiness.problems
 
 
-UNREAD = shown(None).replace("\nend", "\nunread 77\nend")
+UNREADABLE_PROCESS = process_response(age_s=None).replace("\nend", "\nunread 77\nend")
 
 
 def test_incomplete_process_response_is_an_error() -> None:
-    cut_off = "\n".join(shown(503).splitlines()[:-2])
-    for answer in ((127, "sh: not found"), (0, ""), (0, cut_off), (0, UNREAD)):
+    truncated_response = "\n".join(process_response(age_s=503).splitlines()[:-2])
+    for response in (
+        (127, "sh: not found"),
+        (0, ""),
+        (0, truncated_response),
+        (0, UNREADABLE_PROCESS),
+    ):
         with pytest.raises(SshError, match="/proc/77/stat"):
-            host(FakeShell({LOOK: answer})).identify_process(JVM)
-    # but Linux's hidepid=1, which hides init, too, shows that it is there, and not what it is
-    hidden = "\n".join(one for one in UNREAD.splitlines() if not one.startswith("init"))
-    assert host(FakeShell({LOOK: (0, hidden)})).identify_process(JVM) is None
+            make_host(FakeShell({PROCESS_QUERY: response})).identify_process(JVM)
 
 
-def test_process_that_execs_java_late_is_still_identified() -> None:
-    for pid, age_s, is_found in ((77, 560, True), (78, 560, False), (77, 400, False)):
-        other = Jvm(start_ms=0, uptime_ms=age_s * 1000, pid=pid)
-        its_host = host(FakeShell({LOOK: (0, shown(age_s))}))
-        found = HostProcess(Presence.PRESENT, jvm=other)
-        its_host._prober.find_process = lambda found=found: found  # type: ignore[method-assign]
-        assert its_host.identify_process(JVM) == (other if is_found else None)
+def test_process_hidden_by_hidepid_is_not_identified() -> None:
+    """With hidepid=1, the process is listed, but neither it nor init can be read."""
+    response = "\n".join(
+        line for line in UNREADABLE_PROCESS.splitlines() if not line.startswith("init")
+    )
+    assert make_host(FakeShell({PROCESS_QUERY: (0, response)})).identify_process(JVM) is None
+
+
+@pytest.mark.parametrize(
+    ("pid", "age_s", "is_found"), [(77, 560, True), (78, 560, False), (77, 400, False)]
+)
+def test_process_that_execs_java_late_is_still_identified(
+    pid: int, age_s: int, is_found: bool
+) -> None:
+    jvm_on_host = Jvm(start_ms=0, uptime_ms=age_s * 1000, pid=pid)
+    host = make_host(FakeShell({PROCESS_QUERY: (0, process_response(age_s))}))
+    process = HostProcess(Presence.PRESENT, jvm=jvm_on_host)
+    host._prober.find_process = lambda process=process: process  # type: ignore[method-assign]
+
+    assert host.identify_process(JVM) == (jvm_on_host if is_found else None)
 
 
 def test_container_pid_1_is_not_looked_up_on_the_host() -> None:
     shell = FakeShell()
-    assert not host(shell).preflight(Jvm(start_ms=0, uptime_ms=500_000, pid=1)).is_process_visible
+    assert (
+        not make_host(shell).preflight(Jvm(start_ms=0, uptime_ms=500_000, pid=1)).is_process_visible
+    )
     assert query_script("process", 1) not in shell.commands_run
 
 
 def test_failed_ssh_login_is_a_preflight_problem() -> None:
-    (problem,) = host(FakeShell(refuses=True)).preflight(JVM).problems
+    (problem,) = make_host(FakeShell(refuses=True)).preflight(JVM).problems
     assert problem.code == "ssh-unreachable"
 
 
 def test_login_shell_that_exits_silently_is_reported_with_its_exit_code() -> None:
-    (problem,) = host(FakeShell({"id -u\n": (1, "")})).preflight(JVM).problems
+    (problem,) = make_host(FakeShell({"id -u\n": (1, "")})).preflight(JVM).problems
     assert "exited with code 1. Check the user's login shell" in problem.text
 
 
 def test_start_waiting_for_its_login_is_treated_as_running() -> None:
     may_log_in = threading.Event()
 
-    class Slow(FakeShell):
-        def run(self, command: str, limit: float, **how: Any) -> CommandResult:
-            if "-start-" in command and not how.get("script"):
+    class SlowLoginShell(FakeShell):
+        def run(self, command: str, limit: float, **options: Any) -> CommandResult:
+            if "-start-" in command and not options.get("script"):
                 may_log_in.wait(20)
-            return super().run(command, limit, **how)
+            return super().run(command, limit, **options)
 
-    shell = Slow({"service kafka start": (0, "")})
-    broker_host = host(shell)
-    started = broker_host.start(10)
-    assert started.still_runs() and broker_host.start_command_may_run() and not shell.sent
+    shell = SlowLoginShell({"service kafka start": (0, "")})
+    host = make_host(shell)
+    pending_start = host.start(limit=10)
+    assert pending_start.still_runs()
+    assert host.start_command_may_run()
+    assert not shell.sent
     may_log_in.set()
-    finish(started)
+    finish(pending_start)
     assert len(shell.sent) == 1
 
 
 def test_shell_startup_output_without_a_newline_hides_no_response() -> None:
     line = f"printf title; printf title >&2; {PRINT_BEGIN}echo 0; echo no >&2"
-    done = subprocess.run(["sh", "-c", line], capture_output=True, check=True)
-    assert [_own_lines(done.stdout), _own_lines(done.stderr)] == ["0", "no"]
+    completed = subprocess.run(["sh", "-c", line], capture_output=True, check=True)
+    assert [_own_lines(completed.stdout), _own_lines(completed.stderr)] == ["0", "no"]
 
 
 def test_root_needs_no_sudo_and_no_password() -> None:
     shell = FakeShell()
-    broker_host = Host(shell, "service kafka stop", "service kafka start", PASSWORD)
-    broker_host.preflight(JVM)
-    finish(broker_host.stop(10))
+    host = Host(shell, "service kafka stop", "service kafka start", PASSWORD)
+    host.preflight(JVM)
+    finish(host.stop(limit=10))
+
     assert shell.commands_run[-1] == "service kafka stop"
-    assert broker_host.start_by_hand == "ssh n1 'service kafka start'"
+    assert host.start_by_hand == "ssh n1 'service kafka start'"
     assert set(shell.secrets.values()) == {None}
 
 
-def test_manual_status_command_is_derived_from_the_node_commands() -> None:
-    shell: Any = FakeShell()
-    for stop, start, log, line in (
+@pytest.mark.parametrize(
+    ("stop", "start", "log_command", "expected_command"),
+    [
         ("stop", "service kafka start", "", "service kafka status"),
         ("stop", "systemctl start kafka", "", "systemctl status kafka"),
         ("service kafka stop", "service kafak start", "", "service kafka status"),
         ("stop", "/opt/start-kafka.sh", "", "pgrep -af kafka.Kafka"),
         ("stop", "service kafka start", "tail /log", "tail /log"),
-    ):
-        assert Host(shell, stop, start, log_command=log).status_by_hand == f"ssh n1 '{line}'"
+    ],
+)
+def test_manual_status_command_is_derived_from_the_node_commands(
+    stop: str, start: str, log_command: str, expected_command: str
+) -> None:
+    shell: Any = FakeShell()
+    assert (
+        Host(shell, stop, start, log_command=log_command).status_by_hand
+        == f"ssh n1 '{expected_command}'"
+    )
 
 
 def test_non_root_user_runs_the_whole_command_under_sudo() -> None:
     shell = FakeShell({"id -u\n": (0, "1000")})
-    broker_host = host(shell, "service kafka stop && sleep 1")
-    assert len(broker_host.preflight(JVM).problems) == 2
-    finish(broker_host.stop(10))
+    host = make_host(shell, "service kafka stop && sleep 1")
+    assert len(host.preflight(JVM).problems) == 2
+
+    finish(host.stop(limit=10))
     assert shell.commands_run[-1] == "sudo -n sh -c 'service kafka stop && sleep 1'"
-    finish(broker_host.start(10))
+
+    finish(host.start(limit=10))
     assert shell.commands_run[-1] == "sudo -n service kafka start"
 
 
-NOISE = "sudo: unable to resolve host vm: Name or service not known"
-MISREAD = """/etc/sudoers:1:10: unknown setting: 'requiretty'
+SUDO_DNS_WARNING = "sudo: unable to resolve host vm: Name or service not known"
+SUDOERS_SYNTAX_WARNING = """/etc/sudoers:1:10: unknown setting: 'requiretty'
 Defaults requiretty
          ^~~~~~~~~~"""
 PASSWORD = Secret("hunter2")
-ASKS = "sudo -k -S -p ''"
-ENTRY = "Sudoers entry:\n RunAsUsers: root\n Commands:\n ALL\n"
-FREE = "Sudoers entry:\n RunAsUsers: root\n Options: !authenticate\n Commands:\n "
-FREE_STOP = f"{ENTRY}{FREE}/usr/sbin/service kafka stop\n"
-ALL_FREE = f"{FREE}/usr/sbin/service kafka st*\n"
+SUDO_WITH_PASSWORD = "sudo -k -S -p ''"
+PASSWORD_FOR_ALL = "Sudoers entry:\n RunAsUsers: root\n Commands:\n ALL\n"
+NOPASSWD_ENTRY = "Sudoers entry:\n RunAsUsers: root\n Options: !authenticate\n Commands:\n "
+NOPASSWD_FOR_STOP = f"{PASSWORD_FOR_ALL}{NOPASSWD_ENTRY}/usr/sbin/service kafka stop\n"
+NOPASSWD_FOR_BOTH = f"{NOPASSWD_ENTRY}/usr/sbin/service kafka st*\n"
 
 
-def host_with_sudo(
-    listing: str = FREE_STOP, password: Secret | None = None, **answers: tuple[int, str]
+def shell_with_sudo(
+    listing: str = NOPASSWD_FOR_STOP, password: Secret | None = None, **overrides: tuple[int, str]
 ) -> FakeShell:
-    """Return a host where sudo allows both commands, and lists this; ``answers`` are others: to the
-    first check (k), to the password (v), and whether a command is allowed."""
-    sudo = "sudo -n" if password is None else ASKS
-    start = f"{sudo} -l service kafka start"
-    others = {"k": "sudo -n -k -v", "v": f"{ASKS} -v", "start": start}
+    """Return a shell where sudo allows both commands, and `sudo -ll` prints ``listing``.
+
+    ``overrides`` replaces the response to `first_check`, `password_check` or `start_check`.
+    """
+    sudo = "sudo -n" if password is None else SUDO_WITH_PASSWORD
+    start_check = f"{sudo} -l service kafka start"
+    checks = {
+        "first_check": "sudo -n -k -v",
+        "password_check": f"{SUDO_WITH_PASSWORD} -v",
+        "start_check": start_check,
+    }
     return FakeShell(
         {
             "id -u\n": (0, "1000"),
-            f"{ASKS} -v": (0, ""),
-            f"{sudo} -l service kafka stop": (0, "/usr/sbin/service kafka stop", NOISE),
-            start: (0, "/usr/sbin/service kafka start", NOISE),
-            f"{sudo} -ll": (0, listing, NOISE),
-            **{others[name]: told for name, told in answers.items()},
+            f"{SUDO_WITH_PASSWORD} -v": (0, ""),
+            f"{sudo} -l service kafka stop": (0, "/usr/sbin/service kafka stop", SUDO_DNS_WARNING),
+            start_check: (0, "/usr/sbin/service kafka start", SUDO_DNS_WARNING),
+            f"{sudo} -ll": (0, listing, SUDO_DNS_WARNING),
+            **{checks[name]: response for name, response in overrides.items()},
         }
     )
 
 
-NO_SUDO = {"k": (127, "env: 'sudo': No such file or directory")}
-NO_TTY = {"k": (1, "sudo: sorry, you must have a tty to run sudo")}
-# what sudo says where it refuses the start command: the code, and what is said of it
+NO_SUDO = {"first_check": (127, "env: 'sudo': No such file or directory")}
+NO_TTY = {"first_check": (1, "sudo: sorry, you must have a tty to run sudo")}
+# Maps sudo's output for a denied start command to the expected problem code and message.
 REFUSALS = {
-    **dict.fromkeys(("", NOISE, f"{NOISE}\n", MISREAD), ("allowed", "in sudoers, or miss")),
-    f"{NOISE}\nsudo: a password is required": (
-        "allowed",
+    **dict.fromkeys(
+        ("", SUDO_DNS_WARNING, f"{SUDO_DNS_WARNING}\n", SUDOERS_SYNTAX_WARNING),
+        ("command-not-allowed", "in sudoers, or miss"),
+    ),
+    f"{SUDO_DNS_WARNING}\nsudo: a password is required": (
+        "command-not-allowed",
         "`sudo -n service kafka start`: sudo: a password is required. Allow it",
     ),
-    "sudo: service: command not found": ("found", "Check --start-command"),
-    "sudo: 'service': command not found": ("found", "Check --start-command"),
+    "sudo: service: command not found": ("command-not-found", "Check --start-command"),
+    "sudo: 'service': command not found": ("command-not-found", "Check --start-command"),
 }
 
 
-SUDOERS: tuple[tuple[Secret | None, str, Any, list[str], str], ...] = (
-    (None, ALL_FREE, {}, [], ""),
-    (None, ENTRY, {"k": (0, "")}, [], ""),
-    (None, FREE_STOP, {}, ["sudo-asks-password"], "`sudo -n service kafka start` is allowed"),
-    (PASSWORD, FREE_STOP, {}, [], ""),
-    (None, ENTRY, NO_SUDO, ["command-not-found"], "`sudo` is not installed"),
-    (PASSWORD, ENTRY, {"v": (1, "Sorry, try again.")}, ["sudo-password-refused"], "Sorry, try"),
-    (PASSWORD, ENTRY, {"v": (1, "")}, ["sudo-password-refused"], "no reason given"),
-    (None, ENTRY, NO_TTY, ["sudo-needs-terminal"], "!requiretty"),
-    (PASSWORD, ENTRY, NO_TTY, ["sudo-needs-terminal"], "!requiretty"),
+SUDO_CASES: tuple[tuple[Secret | None, str, Any, list[str], str], ...] = (
+    (None, NOPASSWD_FOR_BOTH, {}, [], ""),
+    (None, PASSWORD_FOR_ALL, {"first_check": (0, "")}, [], ""),
+    (
+        None,
+        NOPASSWD_FOR_STOP,
+        {},
+        ["sudo-asks-password"],
+        "`sudo -n service kafka start` is allowed",
+    ),
+    (PASSWORD, NOPASSWD_FOR_STOP, {}, [], ""),
+    (None, PASSWORD_FOR_ALL, NO_SUDO, ["command-not-found"], "`sudo` is not installed"),
+    (
+        PASSWORD,
+        PASSWORD_FOR_ALL,
+        {"password_check": (1, "Sorry, try again.")},
+        ["sudo-password-refused"],
+        "Sorry, try",
+    ),
+    (
+        PASSWORD,
+        PASSWORD_FOR_ALL,
+        {"password_check": (1, "")},
+        ["sudo-password-refused"],
+        "no reason given",
+    ),
+    (None, PASSWORD_FOR_ALL, NO_TTY, ["sudo-needs-terminal"], "!requiretty"),
+    (PASSWORD, PASSWORD_FOR_ALL, NO_TTY, ["sudo-needs-terminal"], "!requiretty"),
     *(
-        (None, ALL_FREE, {"start": (1, said)}, [f"command-not-{code}"], told)
-        for said, (code, told) in REFUSALS.items()
+        (None, NOPASSWD_FOR_BOTH, {"start_check": (1, sudo_output)}, [code], expected_text)
+        for sudo_output, (code, expected_text) in REFUSALS.items()
     ),
     # a password that sudo does not ask for would be the first line of a command's own input
     *(
-        (password, f"{ENTRY}{FREE}{last}\n", {}, ["sudo-listing-unclear"] * 2, "sudo -ll`")
-        for last in ("^/usr/sbin/service .*$", "sha224:00 /usr/sbin/service")
+        (
+            password,
+            f"{PASSWORD_FOR_ALL}{NOPASSWD_ENTRY}{last_command}\n",
+            {},
+            ["sudo-listing-unclear"] * 2,
+            "sudo -ll`",
+        )
+        for last_command in ("^/usr/sbin/service .*$", "sha224:00 /usr/sbin/service")
         for password in (None, PASSWORD)
     ),
 )
 
 
-def test_missing_sudo_permission_is_a_preflight_problem() -> None:
-    for password, listing, answers, codes, told in SUDOERS:
-        password = password and Secret(password.reveal())  # which no other host has refused
-        shell = host_with_sudo(listing, password, **answers)
-        broker_host = Host(shell, "service kafka stop", "service kafka start", password)
-        problems = broker_host.preflight(JVM).problems
-        assert [one.code for one in problems] == codes, (password, listing, answers)
-        assert all(told in one.text and "resolve" not in one.text for one in problems)
-        if codes:
-            finish(broker_host.stop(10))
-            assert shell.secrets[shell.commands_run[-1]] is None
+@pytest.mark.parametrize(
+    ("password", "listing", "responses", "expected_codes", "expected_text"), SUDO_CASES
+)
+def test_missing_sudo_permission_is_a_preflight_problem(
+    password: Secret | None,
+    listing: str,
+    responses: Any,
+    expected_codes: list[str],
+    expected_text: str,
+) -> None:
+    if password is not None:
+        password = Secret(password.reveal())  # a fresh copy, which no host has rejected yet
+    shell = shell_with_sudo(listing, password, **responses)
+    host = Host(shell, "service kafka stop", "service kafka start", password)
+    problems = host.preflight(JVM).problems
+    assert codes_of(problems) == expected_codes
+    assert all(
+        expected_text in problem.text and "resolve" not in problem.text for problem in problems
+    )
+
+    if expected_codes:
+        finish(host.stop(limit=10))
+        assert shell.secrets[shell.commands_run[-1]] is None
 
 
-def test_sudo_denial_quotes_the_command_that_was_checked() -> None:
-    for command, asked in (
+@pytest.mark.parametrize(
+    ("command", "checked_command"),
+    [
         ("apt-get update && apt-get -y upgrade", "sh -c 'apt-get update && apt-get -y upgrade'"),
         ("apt-get update\napt-get -y upgrade", "sh -ec 'apt-get update\napt-get -y upgrade'"),
         ("apt-get install kafka=4.1.1", "apt-get install kafka=4.1.1"),
-    ):
-        shell = host_with_sudo(ALL_FREE)
-        commands = ("service kafka stop", "service kafka start")
-        broker_host = Host(shell, *commands, while_stopped={"--while-stopped": command})
-        (problem,) = broker_host.preflight(JVM).problems
-        assert problem.code == "command-not-allowed" and f"sudo -n -l {asked}" in shell.commands_run
-        assert f"`sudo -n {asked}`" in problem.text
-        assert ("script" in problem.text) is (asked != command)
+    ],
+)
+def test_sudo_denial_quotes_the_command_that_was_checked(
+    command: str, checked_command: str
+) -> None:
+    shell = shell_with_sudo(NOPASSWD_FOR_BOTH)
+    commands = ("service kafka stop", "service kafka start")
+    host = Host(shell, *commands, while_stopped={"--while-stopped": command})
+    (problem,) = host.preflight(JVM).problems
+    assert problem.code == "command-not-allowed"
+    assert f"sudo -n -l {checked_command}" in shell.commands_run
+    assert f"`sudo -n {checked_command}`" in problem.text
+
+    needs_shell = checked_command != command
+    assert ("script" in problem.text) is needs_shell
 
 
 def test_rejected_sudo_password_is_not_sent_to_other_hosts() -> None:
-    password, wrong = Secret("hunter3"), {"v": (1, "Sorry, try again.")}
-    for refused, told in (([f"{ASKS} -v"], "Sorry"), ([], "already rejected it for `ssh n1`")):
-        shell = host_with_sudo(ENTRY, password, **wrong)
-        found = Host(shell, "service kafka stop", "service kafka start", password).preflight(JVM)
-        assert [command for command, secret in shell.secrets.items() if secret] == refused
-        assert [told in problem.text for problem in found.problems] == [True]
+    password = Secret("hunter3")
+    commands = ("service kafka stop", "service kafka start")
+    rejection = (1, "Sorry, try again.")
+    first_shell = shell_with_sudo(PASSWORD_FOR_ALL, password, password_check=rejection)
+    second_shell = shell_with_sudo(PASSWORD_FOR_ALL, password, password_check=rejection)
+
+    (first_problem,) = Host(first_shell, *commands, password).preflight(JVM).problems
+    (second_problem,) = Host(second_shell, *commands, password).preflight(JVM).problems
+
+    commands_with_password = [command for command, secret in first_shell.secrets.items() if secret]
+    assert commands_with_password == [f"{SUDO_WITH_PASSWORD} -v"]
+    assert "Sorry" in first_problem.text
+    assert not any(second_shell.secrets.values())
+    assert "already rejected it for `ssh n1`" in second_problem.text
 
 
 def test_command_problem_names_its_option() -> None:
-    node = Broker(101, "n1", is_broker=False, is_controller=True)
-    unknown = {query_script("unit", "kafka-contoller"): (0, "LoadState not-found\nend")}
+    controller = Broker(101, "n1", is_broker=False, is_controller=True)
+    responses = {query_script("unit", "kafka-contoller"): (0, "LoadState not-found\nend")}
     commands = ("systemctl stop kafka", "systemctl start kafka-contoller")
     tasks = {"--while-stopped": "yum -y update"}
-    shell = FakeShell(unknown)
-    found = Host(shell, *commands, node=node, while_stopped=tasks).preflight(None).problems
-    told = "\n".join(problem.text for problem in found)
-    assert "Correct --controller-start-command" in told
-    assert "Check --controller-stop-command" in told
-    assert "'yum' not found in the SSH session's PATH. Check --while-stopped" in told
+    shell = FakeShell(responses)
+    problems = (
+        Host(shell, *commands, node=controller, while_stopped=tasks).preflight(jvm=None).problems
+    )
+    messages = "\n".join(problem.text for problem in problems)
+
+    assert "Correct --controller-start-command" in messages
+    assert "Check --controller-stop-command" in messages
+    assert "'yum' not found in the SSH session's PATH. Check --while-stopped" in messages
 
 
 def test_sudo_password_goes_to_stdin_and_never_into_a_command_line() -> None:
-    shell = host_with_sudo(FREE_STOP, PASSWORD)
-    broker_host = Host(shell, "service kafka stop", "service kafka start", PASSWORD)
-    assert broker_host.preflight(JVM).problems == ()
-    finish(broker_host.stop(10))
-    finish(broker_host.start(10))
+    shell = shell_with_sudo(NOPASSWD_FOR_STOP, PASSWORD)
+    host = Host(shell, "service kafka stop", "service kafka start", PASSWORD)
+    assert host.preflight(JVM).problems == ()
+
+    finish(host.stop(limit=10))
+    finish(host.start(limit=10))
     stop, start = shell.commands_run[-2:]
-    assert (stop, shell.secrets[stop]) == ("sudo -n service kafka stop", None)
-    assert (start, shell.secrets[start]) == (f"{ASKS} service kafka start", PASSWORD)
-    assert broker_host.start_by_hand == "ssh -t n1 'sudo service kafka start'"
-    assert "requires a password" in broker_host.preflight(JVM).no_guard_reason
-    assert not any("hunter2" in line for line in [*shell.commands_run, broker_host.start_by_hand])
-    script = Host(shell, "service kafka stop", "/opt/start.sh -daemon", PASSWORD)
-    script._node.privileges._with_password.add("/opt/start.sh -daemon")
-    assert script.start_by_hand == "ssh -t n1 'sudo /opt/start.sh -daemon; sleep 1'"
-    # its reasons are translated
-    questions = [line for line in shell.queries if " sudo -" in line and "answer" not in line]
-    assert questions and all(line.startswith(IN_ENGLISH) for line in questions)
+    assert stop == "sudo -n service kafka stop"
+    assert shell.secrets[stop] is None
+    assert start == f"{SUDO_WITH_PASSWORD} service kafka start"
+    assert shell.secrets[start] == PASSWORD
+    assert host.start_by_hand == "ssh -t n1 'sudo service kafka start'"
+    assert "requires a password" in host.preflight(JVM).no_guard_reason
+    assert not any("hunter2" in line for line in [*shell.commands_run, host.start_by_hand])
+
+    host_with_script = Host(shell, "service kafka stop", "/opt/start.sh -daemon", PASSWORD)
+    host_with_script._node.privileges._with_password.add("/opt/start.sh -daemon")
+    assert host_with_script.start_by_hand == "ssh -t n1 'sudo /opt/start.sh -daemon; sleep 1'"
+
+    # sudo translates its messages, so every check must force the English locale.
+    sudo_checks = [line for line in shell.queries if " sudo -" in line and "answer" not in line]
+    assert sudo_checks
+    assert all(line.startswith(IN_ENGLISH) for line in sudo_checks)
 
 
-def test_sudo_is_not_tried_without_the_password_before_a_stop_that_needs_it() -> None:
-    for listing, is_tried in ((FREE_STOP, True), (ENTRY, False)):
-        shell = host_with_sudo(listing, PASSWORD)
-        shell.responses[LOOK] = (0, shown(503, more="uptime 5000.00 9.99"))
-        broker_host = Host(shell, "service kafka stop", "service kafka start", PASSWORD)
-        assert broker_host.preflight(JVM).problems == ()
-        finish(broker_host.stop(10))
-        assert ("sudo -n -l service kafka stop" in shell.sent[-1]) is is_tried
+@pytest.mark.parametrize(
+    ("listing", "is_tried"), [(NOPASSWD_FOR_STOP, True), (PASSWORD_FOR_ALL, False)]
+)
+def test_sudo_is_not_tried_without_the_password_before_a_stop_that_needs_it(
+    listing: str, is_tried: bool
+) -> None:
+    shell = shell_with_sudo(listing, PASSWORD)
+    shell.responses[PROCESS_QUERY] = (
+        0,
+        process_response(age_s=503, extra_line="uptime 5000.00 9.99"),
+    )
+    host = Host(shell, "service kafka stop", "service kafka start", PASSWORD)
+    assert host.preflight(JVM).problems == ()
+
+    finish(host.stop(limit=10))
+    assert ("sudo -n -l service kafka stop" in shell.sent[-1]) is is_tried
 
 
 def test_only_queries_are_repeatable_and_a_stop_never_logs_in() -> None:
-    shell = FakeShell({LOOK: (0, shown(503))})
-    broker_host = host(shell)
-    broker_host.prepare()
-    assert shell.open == 2  # connections, for the stop and the start
-    jvm = broker_host.identify_process(JVM)
-    assert jvm is not None and broker_host.observe_process(jvm).is_present
-    finish(broker_host.stop(1))
-    finish(broker_host.start(1))
-    assert shell.queries == [LOOK, LOOK]
+    shell = FakeShell({PROCESS_QUERY: (0, process_response(age_s=503))})
+    host = make_host(shell)
+    host.prepare()
+    assert shell.open == 2  # one connection for the stop, and one for the start
+
+    jvm = host.identify_process(JVM)
+    assert jvm is not None
+    assert host.observe_process(jvm).is_present
+
+    finish(host.stop(limit=1))
+    finish(host.start(limit=1))
+    assert shell.queries == [PROCESS_QUERY, PROCESS_QUERY]
     assert shell.without_login == ["sudo -n service kafka stop"]
 
 
 def test_guard_is_armed_with_the_pid_to_be_stopped() -> None:
-    said: list[str] = []
+    sent_lines: list[str] = []
 
-    class Talking(FakeShell):
+    class RecordingShell(FakeShell):
         def talk(self, command: str, script: str) -> Any:
             return self
 
         def say(self, line: str) -> None:
-            said.append(line)
+            sent_lines.append(line)
 
         def prints(self, *_answer: object) -> bool:
             return True
 
-    broker_host = host(Talking())
-    broker_host.prepare()
+    host = make_host(RecordingShell())
+    host.prepare()
     for jvm in (JVM, None):
-        assert broker_host.arm_guard(jvm, 900) == ""
-    assert said == ["watch 77 900", "watch 0 900"]
+        assert host.arm_guard(jvm, limit=900) == ""
+    assert sent_lines == ["watch 77 900", "watch 0 900"]
 
 
 def test_running_command_is_tracked_by_a_unique_name() -> None:
     shell = FakeShell()
-    broker_host = host(shell)
-    broker_host.preflight(JVM)
-    stop = broker_host.stop(10)
+    host = make_host(shell)
+    host.preflight(JVM)
+    stop = host.stop(limit=10)
     finish(stop)
     name = shell.sent[-1].split()[3].removesuffix(";")
     assert name.startswith("kafka-rolling-restart-stop-")
     assert shell.sent[-1] == f"sh -c ': {name}; service kafka stop; exit $?'"
-    asked = query_script("command_runs", name)
-    for output, runs in (("found 0\nend", True), ("found 1\nend\n", False)):
-        shell.responses[asked] = (0, output)
-        assert stop.still_runs() is runs
-    for output in ("found 2\nend", "", "found 0"):
-        shell.responses[asked] = (0, output)
+
+    query = query_script("command_runs", name)
+    for output, is_running in (
+        (f"{COMMAND_RUNNING}\nend", True),
+        (f"{COMMAND_EXITED}\nend\n", False),
+    ):
+        shell.responses[query] = (0, output)
+        assert stop.still_runs() is is_running
+
+    for output in ("found 2\nend", "", COMMAND_RUNNING):  # failed, empty and truncated
+        shell.responses[query] = (0, output)
         with pytest.raises(SshError) as failure:
             stop.still_runs()
         assert failure.value.code == "process-check-failed"
-    finish(broker_host.stop(10))
+
+    finish(host.stop(limit=10))
     assert name not in shell.sent[-1]
 
 
-class Losing(FakeShell):
-    """A host that gives one answer to all questions, and to which each command is lost."""
+class CommandDroppingHost(FakeShell):
+    """A host that gives the same response to every query, and disconnects during every command."""
 
-    def __init__(self, answer: str, is_sent: bool = True) -> None:
+    def __init__(self, response: str, is_sent: bool = True) -> None:
         super().__init__()
-        self._answer, self._is_sent = answer, is_sent
+        self._response = response
+        self._is_sent = is_sent
 
-    def run(self, command: str, limit: float, **how: Any) -> CommandResult:
-        if how.get("is_query"):
-            return CommandResult(command, 0, f"{self._answer}\nend", 0.0)
+    def run(self, command: str, limit: float, **options: Any) -> CommandResult:
+        if options.get("is_query"):
+            return CommandResult(command, status=0, answer=f"{self._response}\nend", seconds=0.0)
         if self._is_sent:
-            how["find_blocker"]()
+            options["find_blocker"]()
         raise SshError("the connection broke", sent=self._is_sent)
 
 
-def test_start_command_is_treated_as_running_until_its_exit_is_known() -> None:
-    """While it may, the node gets no other one."""
-    for shell, may_run in (
+@pytest.mark.parametrize(
+    ("shell", "may_run"),
+    [
         (FakeShell(), False),
-        (Losing("found 0", is_sent=False), False),
-        (Losing("found 0"), True),
-        (Losing("found 1"), False),
-        (Losing("found 127"), True),
-    ):
-        broker_host = host(shell)
-        assert not broker_host.start_command_may_run()
-        started = broker_host.start(10)
-        while not started.ended:
-            time.sleep(0.001)
-        assert broker_host.start_command_may_run() is may_run, vars(shell)
-
-
-def test_unsent_task_fails_at_once_and_reboot_wait_times_out(
-    monkeypatch: pytest.MonkeyPatch,
+        (CommandDroppingHost(COMMAND_RUNNING, is_sent=False), False),
+        (CommandDroppingHost(COMMAND_RUNNING), True),
+        (CommandDroppingHost(COMMAND_EXITED), False),
+        (CommandDroppingHost("found 127"), True),  # the check itself failed
+    ],
+)
+def test_start_command_is_treated_as_running_until_its_exit_is_known(
+    shell: FakeShell, may_run: bool
 ) -> None:
-    monkeypatch.setattr(control, "POLL_INTERVAL_S", 0.01)
-    for option, is_sent, told in (
+    """No second start command is sent while the first one may still be running."""
+    host = make_host(shell)
+    assert not host.start_command_may_run()
+
+    pending_start = host.start(limit=10)
+    while not pending_start.ended:
+        time.sleep(0.001)
+    assert host.start_command_may_run() is may_run
+
+
+@pytest.mark.parametrize(
+    ("option", "is_sent", "expected_text"),
+    [
         ("--while-stopped", False, "^the connection broke$"),
         (REBOOT, False, "^the connection broke$"),
         (REBOOT, True, "the host has not rebooted"),
-    ):
-        shell = Losing("boot a", is_sent)
-        node = Host(shell, "stop", "start", while_stopped={option: "do it"})
-        with pytest.raises(SshError, match=told):
-            node.run_while_stopped(option, 0.05)
+    ],
+)
+def test_unsent_task_fails_at_once_and_reboot_wait_times_out(
+    monkeypatch: pytest.MonkeyPatch, option: str, is_sent: bool, expected_text: str
+) -> None:
+    monkeypatch.setattr(control, "POLL_INTERVAL_S", 0.01)
+    shell = CommandDroppingHost("boot a", is_sent)
+    host = Host(shell, stop_command="stop", start_command="start", while_stopped={option: "do it"})
+    with pytest.raises(SshError, match=expected_text):
+        host.run_while_stopped(option, limit=0.05)
 
 
 def test_root_command_runs_in_the_login_shell_and_keeps_its_exit_code() -> None:
     shell = FakeShell()
-    broker_host = host(shell, "source /dev/null && echo 'it  now' && exit 7")  # sh has no source
-    broker_host.preflight(JVM)
-    finish(broker_host.stop(10))
-    login = {**os.environ, "SHELL": "/bin/bash"}
-    done = subprocess.run(["sh", "-c", shell.sent[-1]], capture_output=True, env=login, check=False)
-    assert (done.stdout, done.returncode) == (b"it  now\n", 7)
+    host = make_host(shell, "source /dev/null && echo 'it  now' && exit 7")  # sh has no source
+    host.preflight(JVM)
+    finish(host.stop(limit=10))
+    environment = {**os.environ, "SHELL": "/bin/bash"}
+    completed = subprocess.run(
+        ["sh", "-c", shell.sent[-1]], capture_output=True, env=environment, check=False
+    )
+
+    assert completed.stdout == b"it  now\n"
+    assert completed.returncode == 7
 
 
 def test_multiline_task_as_root_aborts_at_the_first_failing_line() -> None:
     shell = FakeShell()
-    node = Host(shell, "stop", "start", while_stopped={"--while-stopped": "false\necho done"})
-    node.preflight(None)
-    node.run_while_stopped("--while-stopped", 10)
-    done = subprocess.run(["sh", "-c", shell.sent[-1]], capture_output=True, check=False)
-    assert (done.stdout, done.returncode) == (b"", 1)
+    host = Host(
+        shell,
+        stop_command="stop",
+        start_command="start",
+        while_stopped={"--while-stopped": "false\necho done"},
+    )
+    host.preflight(jvm=None)
+    host.run_while_stopped("--while-stopped", limit=10)
+    completed = subprocess.run(["sh", "-c", shell.sent[-1]], capture_output=True, check=False)
+
+    assert completed.stdout == b""
+    assert completed.returncode == 1
 
 
 def test_blocker_is_checked_when_the_stop_is_sent() -> None:
     shell = FakeShell()
-    stop = host(shell).stop(10, lambda: "held up for 600 s")
+    stop = make_host(shell).stop(limit=10, find_blocker=lambda: "held up for 600 s")
     with pytest.raises(SshError, match="held up for 600 s") as error:
         finish(stop)
-    assert shell.sent == [] and not error.value.sent
+
+    assert shell.sent == []
+    assert not error.value.sent
 
 
 def test_thread_exhaustion_blocks_a_stop_but_not_a_start_or_query(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    def no_more(*_args: object, **_options: object) -> None:
+    def fail_thread_start(*_args: object, **_options: object) -> None:
         raise RuntimeError("can't start new thread")
 
-    shell = FakeShell({LOOK: (0, shown(503))})
-    broker_host = host(shell)
-    monkeypatch.setattr("kafka_rolling_restart.parallel.threading.Thread", no_more)
-    broker_host.prepare()
-    assert broker_host.identify_process(JVM) is not None
+    shell = FakeShell({PROCESS_QUERY: (0, process_response(age_s=503))})
+    host = make_host(shell)
+    monkeypatch.setattr("kafka_rolling_restart.parallel.threading.Thread", fail_thread_start)
+    host.prepare()
+    assert host.identify_process(JVM) is not None
     with pytest.raises(SshError, match="was not sent: can't start new thread") as raised:
-        finish(broker_host.stop(10))
+        finish(host.stop(limit=10))
     assert not raised.value.sent
-    finish(broker_host.start(10))
-    assert shell.commands_run[-1] == "sudo -n service kafka start" and len(shell.sent) == 1
+    finish(host.start(limit=10))
+    assert shell.commands_run[-1] == "sudo -n service kafka start"
+    assert len(shell.sent) == 1
 
 
-LOADED = "Id kafka.service\nLoadState loaded\n"
-SCRIPT = "script yes\n"
+LOADED_UNIT = "Id kafka.service\nLoadState loaded\n"
+HAS_INIT_SCRIPT = "script yes\n"
 
 
-WRONG, MISSING, BROKEN = "command-cannot-work", "unit-not-found", "unit-cannot-start"
-# a start command, what the host says of its unit, and of a word for its script: the code
-STARTS = (
-    ("service kafka strat", LOADED, "", WRONG),
-    ("systemctl strat kafka", LOADED, "", WRONG),
-    ("systemctl stop kafka", LOADED, "", WRONG),
-    ("systemctl try-restart kafka", LOADED, "", WRONG),  # not one that is stopped
-    ("systemctl restart kafka", LOADED, "", ""),
-    ("systemctl enable --now kafka", LOADED, "", ""),
-    ("service kafka start>/dev/null", LOADED, "", ""),  # the shell makes a verb of it
-    ("service kafka strat", f"{LOADED}{SCRIPT}", "verb 1", WRONG),
-    ("service kafka start-all", f"{LOADED}{SCRIPT}", "verb 0", ""),
-    ("service kafka start-all", f"{LOADED}{SCRIPT}", "verb 2", ""),
-    ("/etc/init.d/kafka strat", SCRIPT, "verb 1", WRONG),
-    ("service kafka strat", "", "", ""),  # neither systemd nor a script tells
-    ("service kafka kill", "", "", WRONG),  # the opposite, whoever is asked
+CANNOT_WORK = "command-cannot-work"
+UNIT_NOT_FOUND = "unit-not-found"
+UNIT_CANNOT_START = "unit-cannot-start"
+# The response `verb N` has grep's exit code: 0 if the init script contains the verb, 1 if not.
+START_COMMAND_CASES = (
+    ("service kafka strat", LOADED_UNIT, "", CANNOT_WORK),
+    ("systemctl strat kafka", LOADED_UNIT, "", CANNOT_WORK),
+    ("systemctl stop kafka", LOADED_UNIT, "", CANNOT_WORK),
+    ("systemctl try-restart kafka", LOADED_UNIT, "", CANNOT_WORK),  # it ignores a stopped unit
+    ("systemctl restart kafka", LOADED_UNIT, "", ""),
+    ("systemctl enable --now kafka", LOADED_UNIT, "", ""),
+    ("service kafka start>/dev/null", LOADED_UNIT, "", ""),  # the shell removes the redirection
+    ("service kafka strat", f"{LOADED_UNIT}{HAS_INIT_SCRIPT}", "verb 1", CANNOT_WORK),
+    ("service kafka start-all", f"{LOADED_UNIT}{HAS_INIT_SCRIPT}", "verb 0", ""),
+    ("service kafka start-all", f"{LOADED_UNIT}{HAS_INIT_SCRIPT}", "verb 2", ""),
+    ("/etc/init.d/kafka strat", HAS_INIT_SCRIPT, "verb 1", CANNOT_WORK),
+    ("service kafka strat", "", "", ""),  # there is no unit or script to check against
+    ("service kafka kill", "", "", CANNOT_WORK),  # `kill` never starts a service
     ("/opt/kafka/begin kafka strat", "", "", ""),
-    ("systemctl start kafka", "LoadState not-found\n", "", MISSING),
-    ("systemctl start kafka", f"LoadState not-found\n{SCRIPT}", "", ""),
-    ("service kafka start", "service missing\n", "", MISSING),
-    ("systemctl start kafka", "service missing\n", "", ""),  # a systemctl of the user's own
-    ("systemctl start kafka", f"LoadState masked\n{SCRIPT}", "", BROKEN),
-    ("systemctl start kafka", "LoadState bad-setting\n", "", BROKEN),
+    ("systemctl start kafka", "LoadState not-found\n", "", UNIT_NOT_FOUND),
+    ("systemctl start kafka", f"LoadState not-found\n{HAS_INIT_SCRIPT}", "", ""),
+    ("service kafka start", "service missing\n", "", UNIT_NOT_FOUND),
+    ("systemctl start kafka", "service missing\n", "", ""),  # a custom systemctl
+    ("systemctl start kafka", f"LoadState masked\n{HAS_INIT_SCRIPT}", "", UNIT_CANNOT_START),
+    ("systemctl start kafka", "LoadState bad-setting\n", "", UNIT_CANNOT_START),
 )
 
 
-def test_a_start_command_that_cannot_work_is_found_without_running_it() -> None:
-    for start, unit, script, code in STARTS:
-        answers = {query_script("unit", "kafka"): (0, f"{unit}end")}
-        for verb in ("strat", "start-all"):
-            answers[query_script("script_verb", "kafka", verb)] = (0, f"{script}\nend")
-        for program in ("kill", "sh", start.split()[0]):
-            answers[f"sh -c 'command -v {program}'"] = (0, "it is there")
-        problems = Host(FakeShell(answers), "kill it", start).preflight(None).problems
-        assert [one.code for one in problems] == ([code] if code else []), (start, unit, script)
-        assert all("Correct --start-command" in one.text for one in problems if code != BROKEN)
+@pytest.mark.parametrize(
+    ("start", "unit_response", "script_response", "expected_code"), START_COMMAND_CASES
+)
+def test_a_start_command_that_cannot_work_is_found_without_running_it(
+    start: str, unit_response: str, script_response: str, expected_code: str
+) -> None:
+    responses = {query_script("unit", "kafka"): (0, f"{unit_response}end")}
+    for verb in ("strat", "start-all"):
+        responses[query_script("script_verb", "kafka", verb)] = (0, f"{script_response}\nend")
+    for program in ("kill", "sh", start.split()[0]):
+        responses[f"sh -c 'command -v {program}'"] = (0, "it is there")
+    problems = Host(FakeShell(responses), "kill it", start).preflight(jvm=None).problems
+    assert codes_of(problems) == ([expected_code] if expected_code else [])
+
+    if expected_code != UNIT_CANNOT_START:
+        assert all("Correct --start-command" in problem.text for problem in problems)
 
 
-def test_unit_that_needs_daemon_reload_is_detected() -> None:
-    old, script = "NeedDaemonReload yes", "ExecStart { path=/etc/init.d/kafka"
-    cases: tuple[tuple[str, dict[str, Any], tuple[int, int]], ...] = (
-        ("NeedDaemonReload no", {}, (0, 0)),
-        (old, {}, (1, 0)),
-        (old, {"has_tasks": True}, (0, 1)),  # a task may reload it
-        (old, {"while_stopped": {REBOOT: "reboot"}}, (0, 0)),
-        (f"{old}\n{script}", {}, (0, 0)),  # which is run as it is now
+@pytest.mark.parametrize(
+    ("unit_properties", "host_options", "problem_count", "warning_count"),
+    [
+        ("NeedDaemonReload no", {}, 0, 0),
+        ("NeedDaemonReload yes", {}, 1, 0),
+        ("NeedDaemonReload yes", {"has_tasks": True}, 0, 1),  # a task may reload the unit
+        ("NeedDaemonReload yes", {"while_stopped": {REBOOT: "reboot"}}, 0, 0),
+        # systemd always runs the current version of an init script.
+        ("NeedDaemonReload yes\nExecStart { path=/etc/init.d/kafka", {}, 0, 0),
+    ],
+)
+def test_unit_that_needs_daemon_reload_is_detected(
+    unit_properties: str, host_options: dict[str, Any], problem_count: int, warning_count: int
+) -> None:
+    responses = {query_script("unit", "kafka"): (0, f"{LOADED_UNIT}{unit_properties}\nend")}
+    shell = FakeShell({**responses, "sh -c 'command -v reboot'": (0, "")})
+
+    readiness = Host(shell, "service kafka stop", "service kafka start", **host_options).preflight(
+        jvm=None
     )
-    for said, tasks, found in cases:
-        answers = {query_script("unit", "kafka"): (0, f"{LOADED}{said}\nend")}
-        shell = FakeShell({**answers, "sh -c 'command -v reboot'": (0, "")})
-        ready = Host(shell, "service kafka stop", "service kafka start", **tasks).preflight(None)
-        assert (len(ready.problems), len(ready.warnings)) == found, (said, tasks)
-        for problem in (*ready.problems, *ready.warnings):
-            assert problem.code == "unit-not-reloaded"
-            assert "`ssh -t n1 sudo systemctl daemon-reload`" in problem.text
+
+    assert len(readiness.problems) == problem_count
+    assert len(readiness.warnings) == warning_count
+    for problem in (*readiness.problems, *readiness.warnings):
+        assert problem.code == "unit-not-reloaded"
+        assert "`ssh -t n1 sudo systemctl daemon-reload`" in problem.text
 
 
-def test_a_start_command_is_known_by_its_unit_or_its_script() -> None:
-    for start, unit, is_known in (
-        ("service kafka start", LOADED, True),
-        ("service kafka start", SCRIPT, True),
+@pytest.mark.parametrize(
+    ("start", "unit", "is_known"),
+    [
+        ("service kafka start", LOADED_UNIT, True),
+        ("service kafka start", HAS_INIT_SCRIPT, True),
         ("service kafka start", "", False),
-        ("service -x start", LOADED, False),
-        ("service -x start", "LoadState masked\n", False),  # it can be stopped all the same
-    ):
-        shell = FakeShell({query_script("unit", "kafka"): (0, f"{unit}end")})
-        ready = Host(shell, "service kafka stop", start).preflight(None)
-        assert ready.problems == () and ready.is_start_known is is_known, (start, unit)
+        ("service -x start", LOADED_UNIT, False),
+        ("service -x start", "LoadState masked\n", False),  # a masked unit can be stopped
+    ],
+)
+def test_a_start_command_is_known_by_its_unit_or_its_script(
+    start: str, unit: str, is_known: bool
+) -> None:
+    shell = FakeShell({query_script("unit", "kafka"): (0, f"{unit}end")})
+    readiness = Host(shell, "service kafka stop", start).preflight(jvm=None)
+
+    assert readiness.problems == ()
+    assert readiness.is_start_known is is_known
 
 
-def test_stop_that_reaches_the_host_late_is_not_run(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("delay_s", "should_run"), [(0.0, True), (60.0, False)])
+def test_stop_that_reaches_the_host_late_is_not_run(
+    tmp_path: Path, delay_s: float, should_run: bool
+) -> None:
     """Another broker may be down by then."""
     uptime = float(Path("/proc/uptime").read_text().split()[0])
-    for late_s in (0.0, 60.0):
-        file, was_up = tmp_path / f"late-{late_s}", f"uptime {uptime - late_s} 9.99"
-        shell = FakeShell({LOOK: (0, shown(503, more=was_up))})
-        its_host = Host(shell, f"touch {file}", "service kafka start")
-        its_host._node.privileges.is_root = True
-        its_host.identify_process(JVM)
-        finish(its_host.stop(10))
-        assert "sudo" not in shell.sent[-1]
-        line = ["sh", "-c", shell.sent[-1]]
-        answer = subprocess.run(line, capture_output=True, text=True, check=True).stdout.strip()
-        assert file.exists() is (answer == "") is (late_s == 0.0)
+    stopped_flag = tmp_path / f"late-{delay_s}"
+    response = process_response(age_s=503, extra_line=f"uptime {uptime - delay_s} 9.99")
+    shell = FakeShell({PROCESS_QUERY: (0, response)})
+    host = Host(shell, f"touch {stopped_flag}", "service kafka start")
+    host._node.privileges.is_root = True
+    host.identify_process(JVM)
 
-    # sudo behind LDAP; the next time, it knows us
-    sudo, began = tmp_path / "sudo", tmp_path / "began"
+    finish(host.stop(limit=10))
+    command = shell.sent[-1]
+    assert "sudo" not in command
+    completed = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=True)
+
+    assert stopped_flag.exists() is should_run
+    reported_late = completed.stdout.strip() != ""
+    assert reported_late is not should_run
+
+
+def test_stop_that_a_slow_sudo_delays_is_not_run(tmp_path: Path) -> None:
+    """The stop is 8 s old, and the limit is 10 s. As with LDAP, only the first sudo takes 4 s."""
+    sudo = tmp_path / "sudo"
+    cache_flag = tmp_path / "began"
     sudo.write_text(
-        f"#!/bin/sh\n[ -e {began} ] || sleep 4\ntouch {began}\nshift\n[ $1 = -l ] || $@\n"
+        f"#!/bin/sh\n[ -e {cache_flag} ] || sleep 4\ntouch {cache_flag}\nshift\n[ $1 = -l ] || $@\n"
     )
     sudo.chmod(0o755)
-    for is_done in (False, True):
-        shell, file = FakeShell(), tmp_path / "by-sudo"
-        its_host = Host(shell, f"touch {file}", "service kafka start")
-        uptime = float(Path("/proc/uptime").read_text().split()[0])
-        its_host._node.queries.uptime = uptime - 8.0, its_host._control._clock.now()
-        finish(its_host.stop(10))
-        path = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
-        subprocess.run(["sh", "-c", shell.sent[-1]], env=path, capture_output=True, check=True)
-        assert file.exists() is is_done
 
-    class Late(FakeShell):
-        def run(self, command: str, limit: float, **how: Any) -> CommandResult:
+    for should_run in (False, True):
+        shell = FakeShell()
+        stopped_flag = tmp_path / "by-sudo"
+        host = Host(shell, f"touch {stopped_flag}", "service kafka start")
+        uptime = float(Path("/proc/uptime").read_text().split()[0])
+        host._node.queries.uptime = uptime - 8.0, host._control._clock.now()
+        finish(host.stop(limit=10))
+        environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+        subprocess.run(
+            ["sh", "-c", shell.sent[-1]], env=environment, capture_output=True, check=True
+        )
+        assert stopped_flag.exists() is should_run
+
+
+def test_stop_that_the_host_rejects_as_late_is_treated_as_not_sent() -> None:
+    class LateCommandShell(FakeShell):
+        def run(self, command: str, limit: float, **options: Any) -> CommandResult:
+            # The host prints the name of a late command instead of running it.
             (name,) = re.findall(r": (kafka-rolling-restart-stop-[\w-]+);", command)
-            return CommandResult(command, 0, name, 0.1)
+            return CommandResult(command, status=0, answer=name, seconds=0.1)
 
     with pytest.raises(SshError, match="was not run, .* more than 10 s late") as error:
-        finish(host(Late()).stop(10))
+        finish(make_host(LateCommandShell()).stop(limit=10))
     assert not error.value.sent
 
 
-def test_a_command_that_an_earlier_run_has_left_behind_is_found() -> None:
-    shell = FakeShell()
-    finish(host(shell).stop(10))
-    (name,) = re.findall(r": (kafka-rolling-restart-stop-\w+-)\w+;", shell.sent[-1])
-    for found, is_told in (("0", True), ("1", False), ("2", False)):
-        for verbs in ("stop|task", "start"):
-            asked = query_script("command_runs", name.replace("stop", f"({verbs})", 1))
-            ready = host(FakeShell({asked: (0, f"found {found}\nend")})).preflight(None)
-            told = ready.warnings if verbs == "start" else ready.earlier_command_problems
-            assert [one.code for one in told] == ["earlier-command-runs"] * is_told
+@pytest.mark.parametrize("verbs", ["stop|task", "start"])
+@pytest.mark.parametrize(
+    ("response", "expected_codes"),
+    [(COMMAND_RUNNING, ["earlier-command-runs"]), (COMMAND_EXITED, []), ("found 2", [])],
+    ids=["running", "exited", "check failed"],
+)
+def test_a_command_that_an_earlier_run_has_left_behind_is_found(
+    verbs: str, response: str, expected_codes: list[str]
+) -> None:
+    earlier_shell = FakeShell()
+    finish(make_host(earlier_shell).stop(limit=10))
+    (name,) = re.findall(r": (kafka-rolling-restart-stop-\w+-)\w+;", earlier_shell.sent[-1])
+    query = query_script("command_runs", name.replace("stop", f"({verbs})", 1))
+    shell = FakeShell({query: (0, f"{response}\nend")})
+
+    readiness = make_host(shell).preflight(jvm=None)
+
+    problems = readiness.warnings if verbs == "start" else readiness.earlier_command_problems
+    assert codes_of(problems) == expected_codes
 
 
-def test_the_plan_warns_about_the_guard_of_an_earlier_version() -> None:
-    asked = query_script("command_runs", "kafka-rolling-restart-guard-[0-9a-f]")
-    for status, codes in ("0", ["earlier-command-runs"]), ("1", []):
-        ready = host(FakeShell({asked: (0, f"found {status}\nend")})).preflight(None)
-        assert [warning.code for warning in ready.warnings] == codes
+@pytest.mark.parametrize(
+    ("response", "expected_codes"),
+    [(COMMAND_RUNNING, ["earlier-command-runs"]), (COMMAND_EXITED, [])],
+)
+def test_the_plan_warns_about_the_guard_of_an_earlier_version(
+    response: str, expected_codes: list[str]
+) -> None:
+    query = query_script("command_runs", "kafka-rolling-restart-guard-[0-9a-f]")
+    readiness = make_host(FakeShell({query: (0, f"{response}\nend")})).preflight(jvm=None)
+    assert [warning.code for warning in readiness.warnings] == expected_codes
 
 
-def test_unit_not_enabled_at_boot_is_reported_before_a_reboot() -> None:
-    """If the run dies meanwhile, nothing else starts it."""
-    for said, is_started in (
+@pytest.mark.parametrize(
+    ("unit_properties", "starts_at_boot"),
+    [
         ("UnitFileState enabled", True),
-        ("UnitFileState enabled-runtime\nWantedBy multi-user.target", False),  # until it boots
+        ("UnitFileState enabled-runtime\nWantedBy multi-user.target", False),  # lost at boot
         ("UnitFileState disabled\nWantedBy \nTriggeredBy ", False),
         ("UnitFileState linked", False),
         ("UnitFileState static", False),
@@ -629,55 +871,81 @@ def test_unit_not_enabled_at_boot_is_reported_before_a_reboot() -> None:
         ("UnitFileState indirect\nTriggeredBy kafka.timer", True),
         ("UnitFileState generated", False),  # without links in /etc/rc?.d
         ("UnitFileState generated\nWantedBy graphical.target multi-user.target", True),
-    ):
-        shell = FakeShell({query_script("unit", "kafka"): (0, f"{LOADED}{said}\nend")})
-        for tasks, is_told in (({}, False), ({REBOOT: "reboot"}, not is_started)):
-            commands = ("service kafka stop", "service kafka start")
-            ready = Host(shell, *commands, while_stopped=tasks).preflight(None)
-            assert ("systemctl enable kafka" in ready.no_guard_reason) is is_told, said
-    ready = Host(FakeShell(), "stop", "/opt/start.sh", while_stopped={REBOOT: "x"}).preflight(None)
-    assert "it may not start" in ready.no_guard_reason
+    ],
+)
+def test_unit_not_enabled_at_boot_is_reported_before_a_reboot(
+    unit_properties: str, starts_at_boot: bool
+) -> None:
+    """If the run dies during the reboot, nothing else starts the node."""
+    shell = FakeShell({query_script("unit", "kafka"): (0, f"{LOADED_UNIT}{unit_properties}\nend")})
+    for tasks, should_warn in (({}, False), ({REBOOT: "reboot"}, not starts_at_boot)):
+        commands = ("service kafka stop", "service kafka start")
+        readiness = Host(shell, *commands, while_stopped=tasks).preflight(jvm=None)
+        assert ("systemctl enable kafka" in readiness.no_guard_reason) is should_warn, (
+            unit_properties
+        )
 
 
-def test_broker_that_logout_may_kill_gets_a_warning() -> None:
-    kills, excludes_root = "KillUserProcesses yes\n", "KillExcludeUsers root\n"
-    for said, users in (
-        (f"KillUserProcesses no\n{excludes_root}", []),
-        (f"{kills}{excludes_root}", ["ops"]),
-        (kills, ["ops"]),
-        (f"{kills}KillExcludeUsers ops\n", ["root"]),
-        (f"{kills}KillOnlyUsers guest\n{excludes_root}", []),
-        (f"KillUserProcesses no\nKillOnlyUsers guest ops\n{excludes_root}", ["ops"]),
-    ):
-        for user, number in (("ops", 1000), ("root", 0)):
-            shell = FakeShell({query_script("unit", "kafka"): (0, f"{LOADED}end")})
-            shell.responses[query_script("logind")] = (0, f"{said}user {user}\nend")
-            shell.responses["id -u\n"] = (0, str(number))
-            by_units = ("systemctl start kafka", "service kafka start")
-            for start in ("/opt/start-kafka.sh", "docker start kafka", *by_units):
-                ready = Host(shell, "service kafka stop", start).preflight(None)
-                is_told = user in users and start == "/opt/start-kafka.sh"
-                assert [one.code for one in ready.warnings] == ["logout-ends-node"] * is_told
-                assert ("KillUserProcesses" in ready.no_guard_reason) is (user in users), (
-                    said,
-                    user,
-                )
+def test_start_script_without_a_unit_is_reported_before_a_reboot() -> None:
+    readiness = Host(
+        FakeShell(), stop_command="stop", start_command="/opt/start.sh", while_stopped={REBOOT: "x"}
+    ).preflight(jvm=None)
+    assert "it may not start" in readiness.no_guard_reason
 
 
-def test_start_that_would_run_the_broker_as_root_gets_a_warning() -> None:
-    script = "/opt/kafka/bin/kafka-server-start.sh -daemon /etc/kafka/server.properties"
-    for user, start, is_told in (
-        ("1000 1000", script, True),
-        ("1000 1000", f"sudo -Hu kafka bash -lc '{script}'", False),
-        ("1000 1000", f"su kafka -c '{script}'", False),
-        ("1000 1000", f"start-stop-daemon --start --chuid kafka --exec {script}", False),
-        ("1000 1000", "/opt/start-kafka.sh", False),  # nobody knows
-        ("0 0", script, False),
-    ):
-        settings = {query_script("settings", JVM.pid): (0, f"owner {user}\nend")}
-        shell = FakeShell({LOOK: (0, shown(503)), **settings})
-        ready = Host(shell, "/opt/stop-kafka.sh", start).preflight(JVM)
-        assert [one.code for one in ready.warnings] == ["starts-as-root"] * is_told, (user, start)
+@pytest.mark.parametrize(("user", "uid"), [("ops", 1000), ("root", 0)])
+@pytest.mark.parametrize(
+    "start",
+    ["/opt/start-kafka.sh", "docker start kafka", "systemctl start kafka", "service kafka start"],
+)
+@pytest.mark.parametrize(
+    ("logind_settings", "affected_users"),
+    [
+        ("KillUserProcesses no\nKillExcludeUsers root\n", []),
+        ("KillUserProcesses yes\nKillExcludeUsers root\n", ["ops"]),
+        ("KillUserProcesses yes\n", ["ops"]),
+        ("KillUserProcesses yes\nKillExcludeUsers ops\n", ["root"]),
+        ("KillUserProcesses yes\nKillOnlyUsers guest\nKillExcludeUsers root\n", []),
+        ("KillUserProcesses no\nKillOnlyUsers guest ops\nKillExcludeUsers root\n", ["ops"]),
+    ],
+)
+def test_broker_that_logout_may_kill_gets_a_warning(
+    logind_settings: str, affected_users: list[str], start: str, user: str, uid: int
+) -> None:
+    shell = FakeShell({query_script("unit", "kafka"): (0, f"{LOADED_UNIT}end")})
+    shell.responses[query_script("logind")] = (0, f"{logind_settings}user {user}\nend")
+    shell.responses["id -u\n"] = (0, str(uid))
+
+    readiness = Host(shell, "service kafka stop", start).preflight(jvm=None)
+
+    kills_session = user in affected_users
+    kills_broker = kills_session and start == "/opt/start-kafka.sh"
+    assert codes_of(readiness.warnings) == (["logout-ends-node"] if kills_broker else [])
+    assert ("KillUserProcesses" in readiness.no_guard_reason) is kills_session
+
+
+START_SCRIPT = "/opt/kafka/bin/kafka-server-start.sh -daemon /etc/kafka/server.properties"
+
+
+@pytest.mark.parametrize(
+    ("uid_and_gid", "start", "should_warn"),
+    [
+        ("1000 1000", START_SCRIPT, True),
+        ("1000 1000", f"sudo -Hu kafka bash -lc '{START_SCRIPT}'", False),
+        ("1000 1000", f"su kafka -c '{START_SCRIPT}'", False),
+        ("1000 1000", f"start-stop-daemon --start --chuid kafka --exec {START_SCRIPT}", False),
+        ("1000 1000", "/opt/start-kafka.sh", False),  # the script may switch users itself
+        ("0 0", START_SCRIPT, False),
+    ],
+)
+def test_start_that_would_run_the_broker_as_root_gets_a_warning(
+    uid_and_gid: str, start: str, should_warn: bool
+) -> None:
+    settings = {query_script("settings", JVM.pid): (0, f"owner {uid_and_gid}\nend")}
+    shell = FakeShell({PROCESS_QUERY: (0, process_response(age_s=503)), **settings})
+    readiness = Host(shell, "/opt/stop-kafka.sh", start).preflight(JVM)
+
+    assert codes_of(readiness.warnings) == (["starts-as-root"] if should_warn else [])
 
 
 @pytest.mark.parametrize(
@@ -690,19 +958,21 @@ def test_start_that_would_run_the_broker_as_root_gets_a_warning() -> None:
         ("node.id=1", "ext4", True),  # Kafka's default is under /tmp
     ],
 )
-def test_a_reboot_that_may_delete_the_data_is_warned_of(setting, file_system, is_warned):
-    answers = {
-        LOOK: (0, shown(503)),
+def test_a_reboot_that_may_delete_the_data_gets_a_warning(setting, file_system, is_warned):
+    responses = {
+        PROCESS_QUERY: (0, process_response(age_s=503)),
         query_script("settings", 77): (0, f"set {setting}\nend"),
         query_script("file_systems", "", "/data/a"): (0, f"type {file_system} /data/a\nend"),
     }
-    for tasks, expected in (({REBOOT: "reboot"}, is_warned), ({}, False)):
-        node = Host(FakeShell(answers), "stop", "start", while_stopped=tasks)
-        codes = [warning.code for warning in node.preflight(JVM).warnings]
-        assert codes == ["reboot-loses-data"] * expected
+    for tasks, should_warn in (({REBOOT: "reboot"}, is_warned), ({}, False)):
+        host = Host(
+            FakeShell(responses), stop_command="stop", start_command="start", while_stopped=tasks
+        )
+        warning_codes = [warning.code for warning in host.preflight(JVM).warnings]
+        assert warning_codes == (["reboot-loses-data"] if should_warn else [])
 
 
-SYSTEMCTL = """#!/bin/sh
+FAKE_SYSTEMCTL = """#!/bin/sh
 case $* in
     *-p\\ Wants*) echo Wants=exporter.service ;;
     *-p\\ BoundBy*) printf 'RequiredBy=connect.service off.service\\nBoundBy=exporter.service\\n' ;;
@@ -712,10 +982,12 @@ esac
 
 
 def test_dependent_unit_that_would_stay_down_gets_a_warning(tmp_path):
-    (tmp_path / "systemctl").write_text(SYSTEMCTL)
+    (tmp_path / "systemctl").write_text(FAKE_SYSTEMCTL)
     (tmp_path / "systemctl").chmod(0o755)
-    script, env = query_script("unit", "kafka"), {"PATH": str(tmp_path)}
+    script = query_script("unit", "kafka")
+    env = {"PATH": str(tmp_path)}
     output = subprocess.run("/bin/sh", input=script, env=env, capture_output=True, text=True).stdout
-    (warning,) = host(FakeShell({script: (0, output)})).preflight(None).warnings
+    (warning,) = make_host(FakeShell({script: (0, output)})).preflight(jvm=None).warnings
+
     assert warning.code == "stop-ends-dependent-unit"
     assert "also stops connect.service (Requires=" in warning.text

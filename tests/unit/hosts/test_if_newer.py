@@ -1,5 +1,4 @@
-"""Did a file on a host change after the process there had started (--if-newer)? Asked of this
-machine, as a host is asked."""
+"""--if-newer: detecting files that changed after a process started. The queries run locally."""
 
 import os
 import subprocess
@@ -27,11 +26,11 @@ from tests.support.fakes.shell import FakeShell
 from tests.support.local.query_script import java_lines, run_query
 from tests.support.worlds.single_restart import SingleRestartWorld, Task
 
-TICK_S = 0.25  # a busy machine tells the start of a process so much too early
+MARGIN_S = 0.25  # a busy machine may report a process's start time this much too early
 
 
 def make_release(tmp_path: Path) -> Path:
-    """Make a release that a link leads to."""
+    """Create two Kafka releases, a symlink to the old one, and a configuration directory."""
     for release in ("old", "new"):
         (tmp_path / release / "libs").mkdir(parents=True)
         (tmp_path / release / "libs" / "kafka.jar").touch()
@@ -43,92 +42,112 @@ def make_release(tmp_path: Path) -> Path:
 
 
 @pytest.fixture(scope="module")
-def started(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, list[Path]]]:
-    """Give a process, and folders that were there before it started: one for each test, as only
-    real time makes them older."""
-    folders = [make_release(tmp_path_factory.mktemp("release")) for _ in range(len(CHANGES) + 3)]
-    time.sleep(TICK_S)
+def process_and_directories(
+    tmp_path_factory: pytest.TempPathFactory,
+) -> Iterator[tuple[int, list[Path]]]:
+    """Yield a PID, and one directory per test that is older than that process.
+
+    They are created together, because only waiting can make a directory older.
+    """
+    directories = [
+        make_release(tmp_path_factory.mktemp("release")) for _ in range(len(CHANGES) + 3)
+    ]
+    time.sleep(MARGIN_S)
     with subprocess.Popen(["sleep", "600"]) as process:
-        time.sleep(TICK_S)
-        yield process.pid, folders
+        time.sleep(MARGIN_S)
+        yield process.pid, directories
         process.kill()
 
 
 @pytest.fixture
-def pid(started: tuple[int, list[Path]]) -> int:
-    return started[0]
+def pid(process_and_directories: tuple[int, list[Path]]) -> int:
+    return process_and_directories[0]
 
 
 @pytest.fixture
-def folder(started: tuple[int, list[Path]]) -> Path:
-    return started[1].pop()
+def directory(process_and_directories: tuple[int, list[Path]]) -> Path:
+    return process_and_directories[1].pop()
 
 
-def look(*paths: Path, pid: int | None, age_s: float = 0.0) -> FileChange:
+def find_change(*paths: Path, pid: int | None, age_s: float = 0.0) -> FileChange:
     return judge_changes(run_query("sh", "changes", pid, *paths), list(map(str, paths)), age_s)
 
 
-def replace_with_an_old_file(folder: Path) -> None:
-    """As a package does, or rsync."""
-    file = folder / "old" / "libs" / "kafka.jar"
+def replace_with_an_old_file(directory: Path) -> None:
+    """Replace a file and backdate it, as a package manager or rsync does."""
+    file = directory / "old" / "libs" / "kafka.jar"
     file.write_text("new")
     os.utime(file, (0, 0))
 
 
-def switch(folder: Path) -> None:
-    (folder / "link").symlink_to("new")
-    (folder / "link").rename(folder / "kafka")
+def switch_release(directory: Path) -> None:
+    (directory / "link").symlink_to("new")
+    (directory / "link").rename(directory / "kafka")
 
 
 CHANGES: dict[str, tuple[Callable[[Path], object], str]] = {
-    "written": (lambda folder: (folder / "etc" / "server.properties").write_text("a=2"), "etc"),
-    "the file itself": (
-        lambda folder: (folder / "etc" / "server.properties").write_text("a=2"),
+    "file in the directory is written": (
+        lambda directory: (directory / "etc" / "server.properties").write_text("a=2"),
+        "etc",
+    ),
+    "watched file is written": (
+        lambda directory: (directory / "etc" / "server.properties").write_text("a=2"),
         "etc/server.properties",
     ),
     "replaced by an old file": (replace_with_an_old_file, "kafka/libs"),
-    "behind a link in the folder": (replace_with_an_old_file, "etc"),
-    "removed": (lambda folder: (folder / "old" / "libs" / "kafka.jar").unlink(), "kafka"),
-    "switched by a link on the way": (switch, "kafka/libs"),
-    "switched by a link behind a link": (switch, "etc/libs/kafka.jar"),
+    "file behind a symlink is replaced": (replace_with_an_old_file, "etc"),
+    "removed": (lambda directory: (directory / "old" / "libs" / "kafka.jar").unlink(), "kafka"),
+    "symlink in the path is switched": (switch_release, "kafka/libs"),
+    "symlink behind a symlink is switched": (switch_release, "etc/libs/kafka.jar"),
 }
 
 
-@pytest.mark.parametrize("change", CHANGES)
-def test_change_after_the_process_start_is_detected(folder: Path, pid: int, change: str) -> None:
-    make_it, path = CHANGES[change]
-    assert look(folder / path, pid=pid).is_newer is False
-    make_it(folder)
-    found = look(folder / path, pid=pid)
-    assert found.is_newer and found.path.startswith(str(folder))
+@pytest.mark.parametrize("case", CHANGES)
+def test_change_after_the_process_start_is_detected(directory: Path, pid: int, case: str) -> None:
+    make_change, path = CHANGES[case]
+    assert find_change(directory / path, pid=pid).is_newer is False
+
+    make_change(directory)
+    change = find_change(directory / path, pid=pid)
+    assert change.is_newer
+    assert change.path.startswith(str(directory))
 
 
-def test_one_change_is_enough_and_the_newest_is_named(folder: Path, pid: int) -> None:
-    newest = folder / "etc" / "it's new"
-    newest.touch()
-    found = look(folder / "etc", folder / "kafka", pid=pid)
-    assert found == FileChange(str(newest), is_newer=True) or found.path == str(folder / "etc")
+def test_one_change_is_enough_and_the_newest_is_named(directory: Path, pid: int) -> None:
+    newest_file = directory / "etc" / "it's new"
+    newest_file.touch()
+    change = find_change(directory / "etc", directory / "kafka", pid=pid)
+
+    assert change == FileChange(str(newest_file), is_newer=True) or change.path == str(
+        directory / "etc"
+    )
 
 
-def test_hidden_process_takes_its_age_from_the_metrics(folder: Path) -> None:
-    assert look(folder / "etc", pid=None, age_s=0.0).is_newer
+def test_hidden_process_takes_its_age_from_the_metrics(directory: Path) -> None:
+    assert find_change(directory / "etc", pid=None, age_s=0.0).is_newer
     now = time.time()
-    for stat in ("", java_lines(812)[1]):  # without `self`, its start shows no age
-        answer = f"clock {now}\n{stat}\nticks 100\nnewest {now - 200} /etc/x\nend"
-        assert not judge_changes(answer, ["/etc"], 199.0 - SLACK_S).is_newer
-        assert judge_changes(answer, ["/etc"], 201.0 - SLACK_S).is_newer
+    # The file is 200 s old. Without a `self` line, a stat line does not give the process's age.
+    for stat in ("", java_lines(812)[1]):
+        response = f"clock {now}\n{stat}\nticks 100\nnewest {now - 200} /etc/x\nend"
+        assert not judge_changes(response, ["/etc"], 199.0 - SLACK_S).is_newer
+        assert judge_changes(response, ["/etc"], 201.0 - SLACK_S).is_newer
 
 
-def test_missing_or_unreadable_path_is_a_problem(folder: Path, pid: int) -> None:
-    assert "No such file or directory" in look(folder / "etc", folder / "nope", pid=pid).problem
-    (folder / "etc" / "gone").symlink_to("nowhere")
-    assert look(folder / "etc", pid=pid).problem == ""
-    (folder / "etc" / "round").symlink_to(folder / "etc")
-    assert "loop" in look(folder / "etc", pid=pid).problem
+def test_missing_or_unreadable_path_is_a_problem(directory: Path, pid: int) -> None:
+    assert (
+        "No such file or directory"
+        in find_change(directory / "etc", directory / "nope", pid=pid).problem
+    )
+
+    (directory / "etc" / "gone").symlink_to("nowhere")
+    assert find_change(directory / "etc", pid=pid).problem == ""
+
+    (directory / "etc" / "round").symlink_to(directory / "etc")
+    assert "loop" in find_change(directory / "etc", pid=pid).problem
 
 
 def test_incomplete_response_is_a_problem_and_not_an_unchanged_file() -> None:
-    for answer in (
+    for response in (
         "",
         "end",
         "clock 100\nnewest 5 /etc/x",
@@ -137,103 +156,143 @@ def test_incomplete_response_is_a_problem_and_not_an_unchanged_file() -> None:
         "clock 100\nnewest\nend",
         "clock 100\nfailed \nend",  # `find` was killed, and gave no reason
     ):
-        found = judge_changes(answer, ["/etc"], 1000.0)
-        assert found.problem and not found.is_newer, answer
-    assert judge_changes("clock 100\nnewest 5 /etc/x\nend", ["/etc", "/opt"], 1.0).problem
+        change = judge_changes(response, ["/etc"], age_s=1000.0)
+        assert change.problem, response
+        assert not change.is_newer, response
+    assert judge_changes("clock 100\nnewest 5 /etc/x\nend", ["/etc", "/opt"], age_s=1.0).problem
 
 
 def test_failed_if_newer_query_is_a_preflight_problem() -> None:
     jvm = Jvm(start_ms=0, uptime_ms=500_000, pid=77)
     host = Host(FakeShell(), "service kafka stop", "service kafka start", paths=["/etc/x"])
-    ready = host.preflight(jvm)
-    (problem,) = [one for one in ready.problems if one.code == "change-unknown"]
+    readiness = host.preflight(jvm)
+    (problem,) = [problem for problem in readiness.problems if problem.code == "change-unknown"]
+
     assert problem.text.startswith("--if-newer: ")
-    assert Host(FakeShell(), "stop", "start").preflight(jvm).change is None
+    assert (
+        Host(FakeShell(), stop_command="stop", start_command="start").preflight(jvm).change is None
+    )
 
 
 def test_plan_explains_why_each_node_is_included_or_left_out() -> None:
-    scene = SingleRestartWorld()
-    scene.unregistered_brokers = {one: Broker(one, f"n{one}") for one in range(2, MAX_LISTED + 4)}
-    scene.roll = scene.make_roll()
-    scene.roll.choose(scene.roll.brokers.values())
-    scene.console.lines.clear()
-    changes = {
-        1: FileChange("/etc/x", True),
-        **dict.fromkeys(scene.unregistered_brokers, FileChange("/etc/x")),
+    world = SingleRestartWorld()
+    world.unregistered_brokers = {
+        broker_id: Broker(broker_id, f"n{broker_id}") for broker_id in range(2, MAX_LISTED + 4)
     }
-    leave_out_unchanged(scene.roll, changes)
-    first, second, more = scene.console.lines
-    assert "broker 1 (n1): will be restarted: /etc/x changed after its process" in first
+    world.roll = world.make_roll()
+    world.roll.choose(world.roll.brokers.values())
+    world.console.lines.clear()
+    changes = {
+        1: FileChange("/etc/x", is_newer=True),
+        **dict.fromkeys(world.unregistered_brokers, FileChange("/etc/x")),
+    }
+    leave_out_unchanged(world.roll, changes)
+    changed_line, unchanged_line, summary_line = world.console.lines
+
+    assert "broker 1 (n1): will be restarted: /etc/x changed after its process" in changed_line
     assert (
-        "broker 2 (n2): will not be restarted: nothing changed since its process started" in second
+        "broker 2 (n2): will not be restarted: nothing changed since its process started"
+        in unchanged_line
     )
-    assert f"the same applies to {MAX_LISTED + 1} more: broker 3-{MAX_LISTED + 3}" in more
-    assert [one.id for one in scene.roll.plan] == [1]
+    assert f"the same applies to {MAX_LISTED + 1} more: broker 3-{MAX_LISTED + 3}" in summary_line
+    assert [broker.id for broker in world.roll.plan] == [1]
 
 
-def test_a_node_without_a_change_is_taken_out_of_the_plan() -> None:
-    for change, is_left in (
+@pytest.mark.parametrize(
+    ("change", "is_left_out"),
+    [
         (FileChange("/etc/x", is_newer=True), False),
         (FileChange("/etc/x"), True),
-        (FileChange(problem="no answer"), False),  # then the preflight refuses it
+        (FileChange(problem="no answer"), False),  # the preflight rejects this node later
         (None, False),
-    ):
-        scene = SingleRestartWorld()
-        scene.post_start = [Task(lambda: None)]
-        scene.roll = scene.make_roll()
-        leave_out_unchanged(scene.roll, {1: change})
-        assert [one.id for one in scene.roll.plan] == ([] if is_left else [1])
-        assert ("no tasks are run for" in scene.output) is is_left
+    ],
+)
+def test_a_node_without_a_change_is_taken_out_of_the_plan(
+    change: FileChange | None, is_left_out: bool
+) -> None:
+    world = SingleRestartWorld()
+    world.post_start = [Task(lambda: None)]
+    world.roll = world.make_roll()
+    leave_out_unchanged(world.roll, {1: change})
+
+    assert [broker.id for broker in world.roll.plan] == ([] if is_left_out else [1])
+    assert ("no tasks are run for" in world.output) is is_left_out
 
 
 def test_node_started_after_started_before_is_left_out() -> None:
-    scene = SingleRestartWorld()
-    scene.unregistered_brokers = {2: Broker(2, "n2")}
-    scene.post_start = [Task(lambda: None)]
-    scene.roll = scene.make_roll()
-    roll, now = scene.roll, scene.clock.now()
+    world = SingleRestartWorld()
+    world.unregistered_brokers = {2: Broker(2, "n2")}
+    world.post_start = [Task(lambda: None)]
+    world.roll = world.make_roll()
+    roll = world.roll
+    now = world.clock.now()
     roll.choose(roll.brokers.values())
-    roll.settings, roll.began = replace(roll.settings, started_before=300.0), now
-    wrong_ms = 99_999_999_999_999  # by the clock of its host
-    older, younger = (
-        MetricsReading(now, now, jvm=Jvm(wrong_ms, one)) for one in (301_000, 299_000)
+    roll.settings = replace(roll.settings, started_before=300.0)
+    roll.began = now
+    wrong_start_ms = 99_999_999_999_999  # the host's clock is wrong, so only the uptime is usable
+    older_reading = MetricsReading(
+        asked_at=now, answered_at=now, jvm=Jvm(start_ms=wrong_start_ms, uptime_ms=301_000)
     )
-    leave_out_younger(roll, {1: older, 2: younger})
-    assert [one.id for one in roll.plan] == [1]
-    assert "started after --started-before: broker 2. Their tasks" in scene.console.lines[-1]
-    scene.console.lines.clear()
-    leave_out_younger(roll, {1: older})
-    assert [one.id for one in roll.plan] == [1] and scene.console.lines == []
+    younger_reading = MetricsReading(
+        asked_at=now, answered_at=now, jvm=Jvm(start_ms=wrong_start_ms, uptime_ms=299_000)
+    )
+    leave_out_younger(roll, {1: older_reading, 2: younger_reading})
+    assert [broker.id for broker in roll.plan] == [1]
+    assert "started after --started-before: broker 2. Their tasks" in world.console.lines[-1]
+
+    world.console.lines.clear()
+    leave_out_younger(roll, {1: older_reading})
+    assert [broker.id for broker in roll.plan] == [1]
+    assert world.console.lines == []
 
 
 def test_skipped_checks_are_reported_once_for_all_hosts() -> None:
-    scene = SingleRestartWorld()
-    scene.unregistered_brokers = {one: Broker(one, f"n{one}") for one in (2, 3)}
-    scene.roll = scene.make_roll()
-    known, unknown = Readiness(is_start_known=True), Readiness(is_start_known=False)
-    unread = replace(known, unchecked=(Unchecked("the configuration", "no shell there"),))
-    for ready, canary, said in (
-        ({1: known}, 0, []),
-        ({1: unknown, 2: unknown, 3: known}, 0, ["start command on 2 hosts", "add --canary 1"]),
-        ({1: unknown}, 1, ["start command on 1 host, because"]),
-        ({1: unread, 2: unread}, 0, ["configuration of 2 nodes: no shell there"]),
-        ({1: replace(unread, problems=(Problem("no SSH", "x"),))}, 0, []),
+    world = SingleRestartWorld()
+    world.unregistered_brokers = {
+        broker_id: Broker(broker_id, f"n{broker_id}") for broker_id in (2, 3)
+    }
+    world.roll = world.make_roll()
+    known_start = Readiness(is_start_known=True)
+    unknown_start = Readiness(is_start_known=False)
+    unread_configuration = replace(
+        known_start, unchecked=(Unchecked("the configuration", "no shell there"),)
+    )
+
+    for readiness_by_id, canary, expected_texts in (
+        ({1: known_start}, 0, []),
+        (
+            {1: unknown_start, 2: unknown_start, 3: known_start},
+            0,
+            ["start command on 2 hosts", "add --canary 1"],
+        ),
+        ({1: unknown_start}, 1, ["start command on 1 host, because"]),
+        (
+            {1: unread_configuration, 2: unread_configuration},
+            0,
+            ["configuration of 2 nodes: no shell there"],
+        ),
+        ({1: replace(unread_configuration, problems=(Problem("no SSH", code="x"),))}, 0, []),
     ):
-        scene.console.lines.clear()
-        scene.roll.pace = Pace(canary)
-        report_notes(scene.roll, {}, ready)
-        assert len(scene.console.lines) == bool(said)
-        assert all(one in scene.console.lines[0] for one in said)
+        world.console.lines.clear()
+        world.roll.pace = Pace(canary)
+        report_notes(world.roll, {}, readiness_by_id)
+        assert len(world.console.lines) == (1 if expected_texts else 0)
+        assert all(text in world.console.lines[0] for text in expected_texts)
 
 
 def test_file_written_by_the_start_script_before_exec_is_not_a_change(tmp_path: Path) -> None:
     file = tmp_path / "server.properties"
-    threads = "import threading, time; threading.Thread(target=time.sleep, args=[600]).start()"
-    line = f'sleep {TICK_S}; echo > "$0"; sleep {TICK_S}; exec "$@"'
-    with subprocess.Popen(["sh", "-c", line, file, sys.executable, "-c", threads]) as process:
-        tasks = Path(f"/proc/{process.pid}/task")
-        while len([*tasks.iterdir()]) < 2:
+    threaded_program = (
+        "import threading, time; threading.Thread(target=time.sleep, args=[600]).start()"
+    )
+    start_script = f'sleep {MARGIN_S}; echo > "$0"; sleep {MARGIN_S}; exec "$@"'
+    with subprocess.Popen(
+        ["sh", "-c", start_script, file, sys.executable, "-c", threaded_program]
+    ) as process:
+        thread_directory = Path(f"/proc/{process.pid}/task")
+        while len([*thread_directory.iterdir()]) < 2:
             time.sleep(0.01)
-        found = look(file, pid=process.pid)
+        change = find_change(file, pid=process.pid)
         process.kill()
-    assert found == FileChange(str(file))
+
+    assert change == FileChange(str(file))

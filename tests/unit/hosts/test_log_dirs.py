@@ -1,5 +1,4 @@
-"""Whether a broker stopped cleanly: the real script in real shells, with a real process that holds
-the locks of a broker."""
+"""Detecting an unclean shutdown, with the real script and a process that holds a broker's locks."""
 
 import os
 import shutil
@@ -24,9 +23,9 @@ from kafka_rolling_restart.model.broker import CommandResult, Jvm
 from tests.support.fakes.shell import FakeShell
 from tests.support.local.query_script import SHELLS, run_in_shell, run_query
 
-MARKER = ".kafka_cleanshutdown"
-# what a broker does with its log directories: it locks a file in each while it runs
-LOCKING = """
+CLEAN_SHUTDOWN_FILE = ".kafka_cleanshutdown"
+# Like a broker, this program locks a file in each log directory while it runs.
+LOCKING_PROGRAM = """
     import fcntl, sys
     files = [open(name + "/.lock", "w") for name in sys.argv[2:]]
     for file in files:
@@ -36,138 +35,164 @@ LOCKING = """
 """
 
 
-class Broker:
+class FakeBroker:
     """A process that is named java, has a properties file and holds the locks of its log
     directories."""
 
-    def __init__(self, folder: Path) -> None:
-        self.log_dirs = [str(folder / "it's a dir!"), str(folder / "second")]
-        for one in self.log_dirs:
-            Path(one).mkdir()
-        self.properties = folder / "server.properties"
-        self.write()
-        self._program = folder / "java"
+    def __init__(self, directory: Path) -> None:
+        self.log_dirs = [str(directory / "it's a dir!"), str(directory / "second")]
+        for log_dir in self.log_dirs:
+            Path(log_dir).mkdir()
+        self.properties = directory / "server.properties"
+        self.write_properties()
+        self._program = directory / "java"
         shutil.copy(os.path.realpath(sys.executable), self._program)
         self.start()
 
-    def write(self, *lines: str) -> None:
-        """Write the properties file: the log directories, and other lines behind them."""
+    def write_properties(self, *lines: str) -> None:
+        """Write the properties file with log.dirs, followed by ``lines``."""
         text = [f"log.dirs = {', '.join(self.log_dirs)}", *lines]
         self.properties.write_text("\n".join(text))
 
     def start(self) -> None:
-        for one in self.log_dirs:
-            (Path(one) / MARKER).unlink(missing_ok=True)
-        script = textwrap.dedent(LOCKING)
+        for log_dir in self.log_dirs:
+            (Path(log_dir) / CLEAN_SHUTDOWN_FILE).unlink(missing_ok=True)
+        script = textwrap.dedent(LOCKING_PROGRAM)
         self._process = subprocess.Popen(
             [self._program, "-S", "-c", script, self.properties, *self.log_dirs],
             env={**os.environ, "PYTHONHOME": sys.base_prefix},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
         )
-        assert self._process.stdout is not None and self._process.stdout.readline()
+        assert self._process.stdout is not None
+        assert self._process.stdout.readline()
 
     @property
     def pid(self) -> int:
         return self._process.pid
 
-    def stop(self, marked: int = 2) -> None:
-        """End, and leave so many of the log directories in good order."""
+    def stop(self, clean_dirs: int = 2) -> None:
+        """Exit, and write the clean shutdown file in the first ``clean_dirs`` log directories."""
         self._process.communicate()
-        for one in self.log_dirs[:marked]:
-            (Path(one) / MARKER).touch()
+        for log_dir in self.log_dirs[:clean_dirs]:
+            (Path(log_dir) / CLEAN_SHUTDOWN_FILE).touch()
 
 
 @pytest.fixture(name="broker")
-def _broker(tmp_path: Path) -> Iterator[Broker]:
-    broker = Broker(tmp_path)
+def _broker(tmp_path: Path) -> Iterator[FakeBroker]:
+    broker = FakeBroker(tmp_path)
     yield broker
     broker.stop()
 
 
 class RealShell(FakeShell):
-    """A host on which the questions about processes and directories are really asked."""
+    """A shell that runs the query scripts on this machine."""
 
-    def run(self, command: str, limit: float, **how: Any) -> CommandResult:
-        if how.get("script") and not self.refuses:
+    def run(self, command: str, limit: float, **options: Any) -> CommandResult:
+        if options.get("script") and not self.refuses:
             return CommandResult(
-                command, 0, run_in_shell("sh", command, how["script"]).strip(), 0.1
+                command,
+                status=0,
+                answer=run_in_shell("sh", command, options["script"]).strip(),
+                seconds=0.1,
             )
-        return super().run(command, limit, **how)
+        return super().run(command, limit, **options)
 
 
-def host_of(broker: Broker, shell: FakeShell | None = None) -> Host:
+def host_after_preflight(broker: FakeBroker, shell: FakeShell | None = None) -> Host:
     """Return the host of a broker after the preflight."""
     host = Host(shell or RealShell(), "service kafka stop", "service kafka start")
-    assert host.preflight(Jvm(0, 0, broker.pid)).is_process_visible
+    assert host.preflight(Jvm(start_ms=0, uptime_ms=0, pid=broker.pid)).is_process_visible
     return host
 
 
 @pytest.mark.parametrize("shell", SHELLS)
-def test_log_directory_queries_work_in_every_shell(shell: str, broker: Broker) -> None:
+def test_log_directory_queries_work_in_every_shell(shell: str, broker: FakeBroker) -> None:
     pairs = parse(run_query(shell, "settings", broker.pid))
-    settings, owner = node_settings(pairs), dict(pairs)["owner"]
+    settings = node_settings(pairs)
+    owner = dict(pairs)["owner"]
     assert settings.log_dirs == tuple(broker.log_dirs)
+
     output = run_query(shell, "log_dirs", owner, *broker.log_dirs)
     assert are_used_by(output, broker.pid, broker.log_dirs)
-    broker.stop(marked=1)
+
+    broker.stop(clean_dirs=1)
     output = run_query(shell, "log_dirs", owner, *broker.log_dirs)
     assert left_unclean(output, broker.log_dirs) == (broker.log_dirs[1],)
 
 
-def test_log_directories_without_a_clean_shutdown_file_are_unclean(broker: Broker) -> None:
-    for marked in (0, 1, 2):
-        host = host_of(broker)
-        broker.stop(marked)
-        assert host.unclean_log_dirs() == tuple(broker.log_dirs[marked:])
+def test_log_directories_without_a_clean_shutdown_file_are_unclean(broker: FakeBroker) -> None:
+    for clean_dirs in (0, 1, 2):
+        host = host_after_preflight(broker)
+        broker.stop(clean_dirs=clean_dirs)
+        assert host.unclean_log_dirs() == tuple(broker.log_dirs[clean_dirs:])
         broker.start()
-        # a stop is not called unclean when the broker was started again
+        # Once the broker is running again, its missing files do not mean an unclean shutdown.
         assert host.unclean_log_dirs() is None
 
 
-def test_shutdown_state_is_unknown_if_the_process_uses_other_directories(broker: Broker) -> None:
-    used = list(broker.log_dirs)
-    broker.log_dirs.append(str(broker.properties.parent))  # written there since it started
-    broker.write()
-    host = host_of(broker)
-    broker.log_dirs = used
-    broker.stop(marked=0)
+def test_shutdown_state_is_unknown_if_the_process_uses_other_directories(
+    broker: FakeBroker,
+) -> None:
+    locked_dirs = list(broker.log_dirs)
+    broker.log_dirs.append(str(broker.properties.parent))  # added after the broker started
+    broker.write_properties()
+    host = host_after_preflight(broker)
+    broker.log_dirs = locked_dirs
+    broker.stop(clean_dirs=0)
+
     assert host.unclean_log_dirs() is None
 
 
-def test_shutdown_state_is_unknown_for_a_controller_or_unreachable_host(broker: Broker) -> None:
+def test_shutdown_state_is_unknown_for_a_controller_or_unreachable_host(broker: FakeBroker) -> None:
     shell = RealShell()
-    silent = host_of(broker, shell)
-    broker.write("process.roles=controller")  # it locks its directory, and leaves no mark
-    controller = host_of(broker)
-    broker.stop(marked=0)
-    assert controller.unclean_log_dirs() is None
-    shell.has_spare = False  # the last connection is for the start
-    assert silent.unclean_log_dirs() is None
-    shell.has_spare, shell.refuses = True, True
-    assert silent.unclean_log_dirs() is None
+    broker_host = host_after_preflight(broker, shell)
+    # A controller writes no clean shutdown file.
+    broker.write_properties("process.roles=controller")
+    controller_host = host_after_preflight(broker)
+    broker.stop(clean_dirs=0)
+    assert controller_host.unclean_log_dirs() is None
+
+    shell.has_spare = False  # the last connection is reserved for the start command
+    assert broker_host.unclean_log_dirs() is None
+
+    shell.has_spare = True
+    shell.refuses = True
+    assert broker_host.unclean_log_dirs() is None
 
 
-def test_shutdown_state_is_unknown_after_an_incomplete_response() -> None:
-    for said in (
+@pytest.mark.parametrize(
+    "response",
+    [
+        # Each line has: whether the clean shutdown file exists, and the PID that holds the lock.
         "",
-        "folder no 0\n",  # the answer was cut
-        "folder no 0\nend\n",  # only one of them
-        "folder yes 0\nfolder no -\nend\n",  # no right to look
-        "folder yes 0\nfolder no 77\nend\n",  # somebody uses it
-    ):
-        assert left_unclean(said, ["/a", "/b"]) is None, said
+        "folder no 0\n",  # the response is truncated
+        "folder no 0\nend\n",  # one of the two directories is missing
+        "folder yes 0\nfolder no -\nend\n",  # permission denied
+        "folder yes 0\nfolder no 77\nend\n",  # another process holds the lock
+    ],
+)
+def test_shutdown_state_is_unknown_after_an_incomplete_response(response: str) -> None:
+    assert left_unclean(response, ["/a", "/b"]) is None
 
 
-def test_only_literal_property_values_are_used() -> None:
-    for lines, settings in (
+@pytest.mark.parametrize(
+    ("lines", "expected_settings"),
+    [
         ([], NodeSettings()),
-        (["node.id=3", "process.roles = broker, controller"], NodeSettings(3, True)),
-        (["broker.id: 3", "log.dir=/a"], NodeSettings(3, None, ("/a",))),
-        (["node.id=3", "--override=node.id=4", "broker.id=5"], NodeSettings(4)),
-        (["process.roles=controller"], NodeSettings(None, False)),
+        (
+            ["node.id=3", "process.roles = broker, controller"],
+            NodeSettings(node_id=3, is_broker=True),
+        ),
+        (["broker.id: 3", "log.dir=/a"], NodeSettings(node_id=3, is_broker=None, log_dirs=("/a",))),
+        (["node.id=3", "--override=node.id=4", "broker.id=5"], NodeSettings(node_id=4)),
+        (["process.roles=controller"], NodeSettings(node_id=None, is_broker=False)),
         (["node.id=${env:ID}", "process.roles=${file:/a:b}", "log.dirs=/a,\\"], NodeSettings()),
-        (["broker.id=-1", "log.dirs=data"], NodeSettings()),  # made up at the start; a relative one
+        (["broker.id=-1", "log.dirs=data"], NodeSettings()),  # a generated ID, a relative path
         (["log.dirs=/a,data"], NodeSettings()),
-    ):
-        assert node_settings(("set", line) for line in lines) == settings
+    ],
+)
+def test_only_literal_property_values_are_used(
+    lines: list[str], expected_settings: NodeSettings
+) -> None:
+    assert node_settings(("set", line) for line in lines) == expected_settings

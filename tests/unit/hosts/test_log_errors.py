@@ -1,9 +1,10 @@
-"""What a node's log says at its end: the real script in real shells, and which lines are chosen."""
+"""Reading the end of a node's log with the real script, and choosing the lines to report."""
 
 import os
 import stat
 import subprocess
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -25,21 +26,23 @@ from kafka_rolling_restart.model.host_process import UnitRun
 from tests.support.fakes.shell import FakeShell
 from tests.support.local.query_script import SHELLS, run_query
 
-CAUSE = (
+CONFIG_ERROR = (
     "org.apache.kafka.common.config.ConfigException: Invalid value two for configuration "
     "min.insync.replicas: Not a number of type INT"
 )
-BOUND = "org.apache.kafka.common.KafkaException: Socket server failed to bind to n1:9092: in use."
-CONFIG = f"""\
+BIND_ERROR = (
+    "org.apache.kafka.common.KafkaException: Socket server failed to bind to n1:9092: in use."
+)
+BAD_CONFIG_LOG = f"""\
 [2026-12-17 09:00:01,100] INFO Registered kafka:type=kafka.Log4jController MBean (kafka.utils)
 [2026-12-17 09:00:01,300] ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)
-{CAUSE}
+{CONFIG_ERROR}
 \tat org.apache.kafka.common.config.ConfigDef.parseType(ConfigDef.java:795) ~[kafka.jar:?]
 \tat kafka.Kafka$.main(Kafka.scala:106) [kafka_2.13-4.1.0.jar:?]
 """
-PORT = f"""\
+PORT_IN_USE_LOG = f"""\
 [2026-12-17 09:00:01,300] ERROR [BrokerServer id=1] Fatal error during broker startup. (kafka)
-{BOUND}
+{BIND_ERROR}
 \tat kafka.network.Acceptor.openServerSocket(SocketServer.scala:732)
 Caused by: java.net.BindException: Address already in use
 \t... 12 more
@@ -47,59 +50,68 @@ Caused by: java.net.BindException: Address already in use
 """
 
 
-def answer(text: str, source: str = "journal", clock: str = "2026-12-17 09:00:05") -> str:
+def log_response(text: str, source: str = "journal", clock: str = "2026-12-17 09:00:05") -> str:
     lines = [f"date {clock}", f"source {source}", *(f"log {line}" for line in text.split("\n"))]
     return "\n".join([*lines, "end"])
 
 
 def test_most_informative_error_line_is_chosen_without_the_stack_trace() -> None:
-    assert find_errors(CONFIG.splitlines()) == [CAUSE]
-    bound = [BOUND, "Caused by: java.net.BindException: Address already in use"]
-    assert find_errors(PORT.splitlines())[1:] == bound
-    # without errors, the last lines tell
+    assert find_errors(BAD_CONFIG_LOG.splitlines()) == [CONFIG_ERROR]
+
+    bind_errors = [BIND_ERROR, "Caused by: java.net.BindException: Address already in use"]
+    assert find_errors(PORT_IN_USE_LOG.splitlines())[1:] == bind_errors
+    # If there are no errors, the last lines are reported.
     assert find_errors(["a", "[2026-12-17 09:00:01,9] INFO b", "", "c"]) == ["INFO b", "c"]
     assert find_errors([]) == []
-    assert find_errors([CAUSE, "\tat a.ConfigException.<init>(A.java:1)"]) == [CAUSE]
-    exits = "FATAL Exiting Kafka due to fatal exception"
-    assert find_errors([exits, "a", "b"]) == [exits]
+    assert find_errors([CONFIG_ERROR, "\tat a.ConfigException.<init>(A.java:1)"]) == [CONFIG_ERROR]
+
+    fatal_line = "FATAL Exiting Kafka due to fatal exception"
+    assert find_errors([fatal_line, "a", "b"]) == [fatal_line]
 
 
 EXCEPTION = "org.apache.kafka.common.config.ConfigException: "
-NOT_YET_VALID = (
+CERTIFICATE_NOT_YET_VALID = (
     f"{EXCEPTION}Invalid value javax.net.ssl.SSLHandshakeException: PKIX path validation failed "
     "for configuration A client SSLEngine created with the provided settings can't connect to a "
     "server SSLEngine"
 )
-OPTION = "Unrecognized VM option 'UseX'"
-NO_JVM = f"""\
-{OPTION}
+JVM_OPTION_ERROR = "Unrecognized VM option 'UseX'"
+BAD_JVM_OPTION_LOG = f"""\
+{JVM_OPTION_ERROR}
 Error: Could not create the Java Virtual Machine.
 Error: A fatal exception has occurred. Program will exit."""
 
 
-def test_only_a_permanent_fatal_error_is_a_cause() -> None:
-    for text, source, cause in (
-        (CONFIG, "journal", CAUSE),
-        (CONFIG, "file", ""),  # its lines may be old
-        (NO_JVM, "journal", OPTION),
-        (PORT, "journal", ""),
+@pytest.mark.parametrize(
+    ("text", "source", "expected_cause"),
+    [
+        (BAD_CONFIG_LOG, "journal", CONFIG_ERROR),
+        (BAD_CONFIG_LOG, "file", ""),  # the lines of a file may be stale
+        (BAD_JVM_OPTION_LOG, "journal", JVM_OPTION_ERROR),
+        (PORT_IN_USE_LOG, "journal", ""),
         (f"{EXCEPTION}No resolvable bootstrap urls", "journal", ""),
-        (NOT_YET_VALID, "journal", ""),
-        (CONFIG + PORT, "journal", ""),  # the broker lived on after it
-        (PORT + CONFIG + PORT, "journal", ""),  # and what ended it had been said before, too
-    ):
-        words = parse_log(answer(text, source), 3.0)
-        assert words.lines and words.cause == cause, text
+        (CERTIFICATE_NOT_YET_VALID, "journal", ""),
+        (BAD_CONFIG_LOG + PORT_IN_USE_LOG, "journal", ""),  # the broker survived that error
+        # The fatal error was also logged earlier.
+        (PORT_IN_USE_LOG + BAD_CONFIG_LOG + PORT_IN_USE_LOG, "journal", ""),
+    ],
+)
+def test_only_a_permanent_fatal_error_is_a_cause(
+    text: str, source: str, expected_cause: str
+) -> None:
+    errors = parse_log(log_response(text, source), since_s=3.0)
+    assert errors.lines
+    assert errors.cause == expected_cause
 
 
-STORE = """\
+KEYSTORE_LOG = """\
 [2025-11-25 10:00:00,000] ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)
 java.lang.RuntimeException: Received a fatal error while waiting for the acceptors
 Caused by: org.apache.kafka.common.KafkaException: Failed to load SSL keystore /a.jks of type JKS
 \tat org.apache.kafka.common.security.ssl.SslFactory.configure(SslFactory.java:100)
 Caused by: {}
 """
-WRONG_PASSWORD = STORE.format("java.io.IOException: keystore password was incorrect")
+WRONG_PASSWORD = KEYSTORE_LOG.format("java.io.IOException: keystore password was incorrect")
 
 
 @pytest.mark.parametrize(
@@ -107,120 +119,162 @@ WRONG_PASSWORD = STORE.format("java.io.IOException: keystore password was incorr
     [
         (WRONG_PASSWORD, "journal", True),
         (WRONG_PASSWORD, "file", False),
-        (WRONG_PASSWORD + PORT, "journal", False),  # the broker lived on after it
-        (STORE.format("java.nio.file.NoSuchFileException: /a.jks"), "journal", False),
+        (WRONG_PASSWORD + PORT_IN_USE_LOG, "journal", False),  # the broker survived that error
+        (KEYSTORE_LOG.format("java.nio.file.NoSuchFileException: /a.jks"), "journal", False),
     ],
 )
 def test_unopenable_key_store_is_a_cause(text: str, source: str, is_permanent: bool) -> None:
-    assert ("/a.jks" in parse_log(answer(text, source), 3.0).cause) is is_permanent
+    assert ("/a.jks" in parse_log(log_response(text, source), since_s=3.0).cause) is is_permanent
 
 
-def test_secrets_in_log_errors_are_masked() -> None:
-    for line in (
+@pytest.mark.parametrize(
+    "line",
+    [
         "ConfigException: Invalid value hunter2 for configuration ssl.keystore.password: too short",
         'ERROR sasl.jaas.config = PlainLoginModule required username="a" password="hunter2";',
         "ERROR cannot reach https://admin:hunter2@vault/",
-    ):
-        (said,) = find_errors([line])
-        assert "hunter2" not in said and "***" in said
+    ],
+)
+def test_secrets_in_log_errors_are_masked(line: str) -> None:
+    (masked_line,) = find_errors([line])
+    assert "hunter2" not in masked_line
+    assert "***" in masked_line
 
 
 def test_long_log_is_truncated() -> None:
     lines = ["ERROR " + "x" * 1_000_000, *(f"ERROR {number}" for number in range(9000))]
-    words = parse_log(answer("\n".join(lines)), 3.0)
-    assert len(words.lines) == SHOWN and words.lines[-1] == "ERROR 8999"
-    assert all(len(line) <= MAX_CHARS for line in words.lines)
+    errors = parse_log(log_response("\n".join(lines)), since_s=3.0)
+
+    assert len(errors.lines) == SHOWN
+    assert errors.lines[-1] == "ERROR 8999"
+    assert all(len(line) <= MAX_CHARS for line in errors.lines)
 
 
 def test_old_lines_of_a_log_file_are_ignored() -> None:
-    old = CONFIG.replace("2026-12-17 09:00", "2026-12-16 09:00").replace("two", "old")
-    words = parse_log(answer(old + PORT, "file"), 10.0)
-    assert "old" not in str(words) and "Address already in use" in str(words)
+    old_log = BAD_CONFIG_LOG.replace("2026-12-17 09:00", "2026-12-16 09:00").replace("two", "old")
+    errors = parse_log(log_response(old_log + PORT_IN_USE_LOG, "file"), since_s=10.0)
+
+    assert "old" not in str(errors)
+    assert "Address already in use" in str(errors)
 
 
 @pytest.mark.parametrize("clock", ["01:00", "10:00", "14:45"])
 def test_old_errors_are_left_out_if_the_host_has_another_time_zone(clock: str) -> None:
-    old = CONFIG.replace("09:00", "08:50")
-    errors = parse_log(answer(old + PORT, "file", f"2026-12-17 {clock}:05"), 10.0)
-    assert list(errors.lines) == find_errors(PORT.splitlines())
+    old_log = BAD_CONFIG_LOG.replace("09:00", "08:50")
+    errors = parse_log(
+        log_response(old_log + PORT_IN_USE_LOG, "file", f"2026-12-17 {clock}:05"), since_s=10.0
+    )
+    assert list(errors.lines) == find_errors(PORT_IN_USE_LOG.splitlines())
 
 
-def test_invalid_host_clock_is_tolerated() -> None:
-    for clock in ("0001-01-01 00:00:00", ""):
-        assert parse_log(answer(CONFIG, "file", clock), 3.0).lines == (CAUSE,)
+@pytest.mark.parametrize("clock", ["0001-01-01 00:00:00", ""])
+def test_invalid_host_clock_is_tolerated(clock: str) -> None:
+    assert parse_log(log_response(BAD_CONFIG_LOG, "file", clock), since_s=3.0).lines == (
+        CONFIG_ERROR,
+    )
 
 
 def test_failing_log_command_is_reported() -> None:
-    said = answer("sudo: a password is required", "command")
-    words = parse_log(f"status 1\n{said}", 3.0)
-    assert words.lines == () and str(words) == (
+    output = log_response("sudo: a password is required", "command")
+    errors = parse_log(f"status 1\n{output}", since_s=3.0)
+
+    assert errors.lines == ()
+    assert str(errors) == (
         " Cannot read its log: --log-command exited with code 1: sudo: a password is required."
     )
-    assert words.appended_to("It is not back").startswith("It is not back. Cannot read its log")
+    assert errors.appended_to("It is not back").startswith("It is not back. Cannot read its log")
 
 
-def test_unparsable_response_yields_no_errors() -> None:
-    for output in ("", "BusyBox v1.36", "status 1", "source file", "end", "source journal\nend"):
-        words = parse_log(output, 3.0)
-        assert words.lines == () and words.cause == ""
+@pytest.mark.parametrize(
+    "output", ["", "BusyBox v1.36", "status 1", "source file", "end", "source journal\nend"]
+)
+def test_unparsable_response_yields_no_errors(output: str) -> None:
+    errors = parse_log(output, since_s=3.0)
+    assert errors.lines == ()
+    assert errors.cause == ""
 
 
-OURS = f"{os.getuid()} {os.getgid()}"
+CURRENT_OWNER = f"{os.getuid()} {os.getgid()}"
 
 
-@pytest.fixture(name="folder")
-def _folder(tmp_path: Path) -> Path:
-    folder = tmp_path / "it's a log!"
-    folder.mkdir()
-    (folder / "server.log").write_text(PORT)
-    return folder
+def query_log(
+    shell: str,
+    *,
+    since_s: int,
+    command: str = "",
+    unit: str = "",
+    invocation: str = "",
+    directory: Path | str = "",
+    owner: str | None = None,
+    pattern: str | None = None,
+    path: str = "",
+) -> str:
+    """Run the `log` query on this machine. A ``pattern`` requires an ``owner``."""
+    arguments = [command, unit, invocation, directory, since_s]
+    arguments += [argument for argument in (owner, pattern) if argument is not None]
+    return run_query(shell, "log", *arguments, path=path)
+
+
+@pytest.fixture(name="log_directory")
+def _log_directory(tmp_path: Path) -> Path:
+    log_directory = tmp_path / "it's a log!"
+    log_directory.mkdir()
+    (log_directory / "server.log").write_text(PORT_IN_USE_LOG)
+    return log_directory
 
 
 @pytest.mark.parametrize("shell", SHELLS)
 def test_log_is_read_from_its_directory_or_by_a_command_in_any_shell(
-    shell: str, folder: Path
+    shell: str, log_directory: Path
 ) -> None:
-    bound = "Caused by: java.net.BindException: Address already in use"
-    command = f"grep -h 'Caused by' \"{folder}\"/*.log"
-    said = parse_log(run_query(shell, "log", command, "kafka", "", "/", 11), 10.0)
-    assert said.lines == (bound,)
-    which = ("", "", "", folder, 11, OURS)
-    assert bound in str(parse_log(run_query(shell, "log", *which), 10.0))
-    os.utime(folder / "server.log", (0, 0))  # nothing was written since the start
-    assert str(parse_log(run_query(shell, "log", *which), 10.0)) == ""
+    bind_error = "Caused by: java.net.BindException: Address already in use"
+    command = f"grep -h 'Caused by' \"{log_directory}\"/*.log"
+    output = query_log(shell, command=command, unit="kafka", directory="/", since_s=11)
+    assert parse_log(output, since_s=10.0).lines == (bind_error,)
+
+    output = query_log(shell, directory=log_directory, since_s=11, owner=CURRENT_OWNER)
+    assert bind_error in str(parse_log(output, since_s=10.0))
+
+    os.utime(log_directory / "server.log", (0, 0))  # nothing was written since the start
+    output = query_log(shell, directory=log_directory, since_s=11, owner=CURRENT_OWNER)
+    assert str(parse_log(output, since_s=10.0)) == ""
 
 
 @pytest.mark.parametrize("needs_sudo", [False, True])
 def test_journal_is_read_with_sudo_only_if_needed_and_allowed(
     tmp_path: Path, needs_sudo: bool
 ) -> None:
-    asked = tmp_path / "asked"
-    may_read = f'[ "$USING" = "{"sudo" if needs_sudo else ""}" ]'
+    call_log = tmp_path / "asked"
+    required_wrapper = "sudo" if needs_sudo else ""
+    may_read = f'[ "$USING" = "{required_wrapper}" ]'
     programs = {
-        "journalctl": f'echo "$USING $*" >> {asked}; {may_read} && echo ERROR no luck; exit 0',
+        "journalctl": f'echo "$USING $*" >> {call_log}; {may_read} && echo ERROR no luck; exit 0',
         "sudo": '[ "$2" = -l ] && exit 0; shift; USING=sudo exec "$@"',
     }
     for name, script in programs.items():
         file = tmp_path / name
         file.write_text(f"#!/bin/sh\n{script}\n")
         file.chmod(file.stat().st_mode | stat.S_IXUSR)
-    output = run_query("/bin/sh", "log", "", "kafka", "abc", "", 11, path=str(tmp_path))
-    assert parse_log(output, 10.0).lines == ("ERROR no luck",)
-    said = asked.read_text().splitlines()
-    assert len(said) == 1 + needs_sudo and "_SYSTEMD_INVOCATION_ID=abc" in said[0]
+    output = query_log("/bin/sh", unit="kafka", invocation="abc", since_s=11, path=str(tmp_path))
+    assert parse_log(output, since_s=10.0).lines == ("ERROR no luck",)
+
+    calls = call_log.read_text().splitlines()
+    assert len(calls) == (2 if needs_sudo else 1)
+    assert "_SYSTEMD_INVOCATION_ID=abc" in calls[0]
 
 
 def test_log_location_comes_from_the_process_command_line() -> None:
-    words = ["sh", "-c", "read x", "-Dkafka.logs.dir=/var/log/kafka"]
-    with subprocess.Popen(words, stdin=subprocess.PIPE) as process:
+    command = ["sh", "-c", "read x", "-Dkafka.logs.dir=/var/log/kafka"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE) as process:
         output = run_query("/bin/sh", "settings", process.pid)
         process.kill()
+
     assert "\nlogs /var/log/kafka\n" in output
     assert "\nlogs \n" in run_query("/bin/sh", "settings", os.getpid())
 
 
-# Kafka 4.1.1 after `kill -9`, with two folders; and an older one
-LOADING = """\
+# The log of Kafka 4.1.1 with two log directories, after `kill -9`.
+RECOVERY_LOG = """\
 [2026-12-17 09:00:03,873] INFO Recovering 3 logs from /data/a since no clean shutdown file was \
 found (kafka.log.LogManager)
 [2026-12-17 09:00:03,950] INFO Completed load of Log(dir=/data/a/orders-4, \
@@ -236,68 +290,104 @@ topicId=pGCAFfLORbqgm99LsslvSw, topic=orders, partition=0, highWatermark=0, last
 logStartOffset=0, logEndOffset=0) with 1 segments, local-log-start-offset 0 and log-end-offset 0 \
 in 18ms (2/3 completed in /data/a) (kafka.log.LogManager)
 """
-LOADING_BEFORE = """\
+# Older Kafka versions write "loaded in" instead of "completed in".
+OLD_RECOVERY_LOG = """\
 [2026-12-17 09:00:03,540] INFO Completed load of Log(dir=/data/a/__consumer_offsets-46, \
 topic=__consumer_offsets, partition=46, highWatermark=0, lastStableOffset=0, logStartOffset=0, \
 logEndOffset=12) with 1 segments in 55ms (16/53 loaded in /data/a) (kafka.log.LogManager)
 """
 
 
-def test_loaded_logs_are_counted_per_log_directory() -> None:
-    both = {"/data/a": (2, 3), "/data/b": (1, 3)}
-    for text, source, age_s, loaded in (
-        (LOADING, "journal", 9.0, both),
-        (LOADING_BEFORE, "journal", 9.0, {"/data/a": (16, 53)}),
-        (LOADING, "journal", 2.0, both),  # of this run alone, whatever the clock
-        (LOADING, "file", 9.0, both),
-        (LOADING, "file", 2.0, {}),  # an earlier process wrote them
-        (LOADING.replace(" 09:", " 10:"), "file", 9.0, both),  # in another time zone
-        (LOADING.replace(" 09:00", " 03:30"), "command", 9.0, both),
-        (LOADING.replace(" 09:", " 10:"), "file", 2.0, {}),
-        (LOADING.replace("12-17", "12-10"), "command", 9.0, {}),  # no time zone is that far away
-        (CONFIG + PORT, "journal", 9.0, {}),
+BOTH_DIRECTORIES = {"/data/a": (2, 3), "/data/b": (1, 3)}  # (loaded logs, total logs)
+
+
+@pytest.mark.parametrize(
+    ("text", "source", "age_s", "expected_counts"),
+    [
+        (RECOVERY_LOG, "journal", 9.0, BOTH_DIRECTORIES),
+        (OLD_RECOVERY_LOG, "journal", 9.0, {"/data/a": (16, 53)}),
+        (RECOVERY_LOG, "journal", 2.0, BOTH_DIRECTORIES),  # the journal has only this invocation
+        (RECOVERY_LOG, "file", 9.0, BOTH_DIRECTORIES),
+        (RECOVERY_LOG, "file", 2.0, {}),  # an earlier process wrote them
+        # The log is in another time zone.
+        (RECOVERY_LOG.replace(" 09:", " 10:"), "file", 9.0, BOTH_DIRECTORIES),
+        (RECOVERY_LOG.replace(" 09:00", " 03:30"), "command", 9.0, BOTH_DIRECTORIES),
+        (RECOVERY_LOG.replace(" 09:", " 10:"), "file", 2.0, {}),
+        # No time zone is that far away.
+        (RECOVERY_LOG.replace("12-17", "12-10"), "command", 9.0, {}),
+        (BAD_CONFIG_LOG + PORT_IN_USE_LOG, "journal", 9.0, {}),
         ("", "journal", 9.0, {}),
-    ):
-        assert parse_loaded(answer(text, source), age_s) == loaded
-    assert parse_loaded("BusyBox v1.36", 9.0) == {}
-    assert parse_loaded(answer(LOADING, "file", clock=""), 9.0) == {}  # they may be of any age
+    ],
+)
+def test_loaded_logs_are_counted_per_log_directory(
+    text: str, source: str, age_s: float, expected_counts: dict[str, tuple[int, int]]
+) -> None:
+    assert parse_loaded(log_response(text, source), age_s) == expected_counts
 
 
-def test_recovery_progress_falls_back_from_the_journal_to_the_log_file(folder: Path) -> None:
-    (folder / "server.log").write_text(LOADING)
-    journal = folder / "journalctl"
+def test_loaded_logs_are_not_counted_if_the_age_of_the_lines_is_unknown() -> None:
+    assert parse_loaded("BusyBox v1.36", age_s=9.0) == {}
+    assert parse_loaded(log_response(RECOVERY_LOG, "file", clock=""), age_s=9.0) == {}
+
+
+def test_recovery_progress_falls_back_from_the_journal_to_the_log_file(log_directory: Path) -> None:
+    (log_directory / "server.log").write_text(RECOVERY_LOG)
+    journal = log_directory / "journalctl"
     journal.write_text("#!/bin/sh\necho OpenJDK warning\n")
     journal.chmod(0o755)
-    which = ("", "kafka", "abc", folder, 11, OURS)
-    said = run_query("/bin/sh", "log", *which, f"{LOADED}|{RECOVERING}", path=str(folder))
-    assert "source file" in said and "1/3 completed in /data/b" in said
-    assert "OpenJDK" in run_query("/bin/sh", "log", *which, path=str(folder))
+    read_log = partial(
+        query_log,
+        "/bin/sh",
+        unit="kafka",
+        invocation="abc",
+        directory=log_directory,
+        since_s=11,
+        owner=CURRENT_OWNER,
+        path=str(log_directory),
+    )
+    output = read_log(pattern=f"{LOADED}|{RECOVERING}")
+
+    assert "source file" in output
+    assert "1/3 completed in /data/b" in output
+    assert "OpenJDK" in read_log()  # without a pattern, any output of the journal is accepted
 
 
-RUN = UnitRun("kafka.service", "abc", 3.0, "it exited with code 1")
+FAILED_INVOCATION = UnitRun(
+    unit="kafka.service", invocation="abc", age_s=3.0, end="it exited with code 1"
+)
 
 
 def test_cause_is_reported_only_for_the_log_of_a_single_invocation() -> None:
-    questions = [query_script("log", "", "kafka", run, "", 4, "") for run in ("", "abc")]
-    shell = FakeShell({one: (0, answer(CONFIG)) for one in questions})
+    queries = [
+        query_script("log", "", "kafka", invocation, "", 4, "") for invocation in ("", "abc")
+    ]
+    shell = FakeShell({query: (0, log_response(BAD_CONFIG_LOG)) for query in queries})
     host = Host(shell, "service kafka stop", "service kafka start")
-    assert host.last_log_errors(3.0, RUN) == LastLogErrors((CAUSE,), CAUSE)
-    assert host.last_log_errors(3.0) == LastLogErrors((CAUSE,))
-    killed = replace(RUN, end=ENDED_BY["oom-kill"])
-    for run in (killed, replace(RUN, invocation="")):
-        assert host.last_log_errors(3.0, run) == LastLogErrors((CAUSE,))
+    assert host.last_log_errors(since_s=3.0, run=FAILED_INVOCATION) == LastLogErrors(
+        lines=(CONFIG_ERROR,), cause=CONFIG_ERROR
+    )
+    assert host.last_log_errors(since_s=3.0) == LastLogErrors(lines=(CONFIG_ERROR,))
+
+    oom_killed_invocation = replace(FAILED_INVOCATION, end=ENDED_BY["oom-kill"])
+    for invocation in (oom_killed_invocation, replace(FAILED_INVOCATION, invocation="")):
+        assert host.last_log_errors(since_s=3.0, run=invocation) == LastLogErrors(
+            lines=(CONFIG_ERROR,)
+        )
+
     shell.refuses = True
-    assert host.last_log_errors(3.0, RUN) == LastLogErrors()
+    assert host.last_log_errors(since_s=3.0, run=FAILED_INVOCATION) == LastLogErrors()
 
 
 def test_colour_codes_do_not_hide_an_error() -> None:
-    coloured = "kafka \x1b[38;5;5m\x1b[38;5;1mERROR\x1b[0m ==> No listener is set"
-    output = f"source journal\nlog {coloured}\nlog INFO Stopping\nlog INFO Stopped\nend"
-    assert parse_log(output, 10).lines == ("kafka ERROR ==> No listener is set",)
+    coloured_line = "kafka \x1b[38;5;5m\x1b[38;5;1mERROR\x1b[0m ==> No listener is set"
+    output = f"source journal\nlog {coloured_line}\nlog INFO Stopping\nlog INFO Stopped\nend"
+    assert parse_log(output, since_s=10).lines == ("kafka ERROR ==> No listener is set",)
 
 
 def test_line_that_the_byte_limit_cuts_is_dropped(tmp_path: Path) -> None:
-    """The rest of it may be a secret without its name."""
+    """The rest of the line may be a secret without its name."""
     (tmp_path / "log").write_text("password=" + "s" * 100 + "\n" + "x" * 47_950 + "\n")
-    output = run_query("sh", "log", f"cat {tmp_path}/log", "", "", "", 10, "")
-    assert "sss" not in output and "xxx" in output
+    output = query_log("sh", command=f"cat {tmp_path}/log", since_s=10, owner="")
+
+    assert "sss" not in output
+    assert "xxx" in output

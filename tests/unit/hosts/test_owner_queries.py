@@ -16,27 +16,29 @@ from tests.support.fakes.shell import FakeShell
 
 JVM = Jvm(start_ms=0, uptime_ms=500_000, pid=77)
 STAT = "S 1 1 1 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 {} 9 9 1 1 1 0 0 0 0"
-PROCESS = (
+PROCESS_RESPONSE = (
     f"clock 1764036000\nself 9 (sh) {STAT.format(50_400)}\nboot 5f\nticks 100\n"
     f"stat 77 (java) {STAT.format(100)}\nend"
 )
-AS_OWNER = {
+RESPONSES_AS_OWNER = {
     "settings": "set log.dirs=/data\nend",
     "configuration": "check_begun\ncheck_finished\nmark 1\nend",
-    "changes": PROCESS.replace("\nend", "\nnewest 1764036000 /etc/kafka/server.properties\nend"),
+    "changes": PROCESS_RESPONSE.replace(
+        "\nend", "\nnewest 1764036000 /etc/kafka/server.properties\nend"
+    ),
     "disk_space": "blocks 4096 100 1 1 ./data\nend",
 }
-AS_LOGIN = "mark 1\nlacks_access yes\nunchecked its properties file cannot be read\nend"
+RESPONSE_AS_SSH_USER = "mark 1\nlacks_access yes\nunchecked its properties file cannot be read\nend"
 
 
-def entry(users: str, command: str, is_free: bool) -> str:
-    options = "    Options: !authenticate\n" if is_free else ""
+def sudoers_entry(users: str, command: str, nopasswd: bool) -> str:
+    options = "    Options: !authenticate\n" if nopasswd else ""
     return f"\nSudoers entry:\n    RunAsUsers: {users}\n{options}    Commands:\n\t{command}\n"
 
 
 @dataclass
 class SudoHost(FakeShell):
-    """A host whose login may stop and start Kafka, and has ``entries`` in sudoers before that."""
+    """A host whose sudoers file has ``entries``, and then a rule to stop and start Kafka."""
 
     entries: str
     owner: str = "owner 999 999\nuser kafka"
@@ -51,30 +53,34 @@ class SudoHost(FakeShell):
             {
                 "id -u\n": (0, "1000"),
                 query_script("unit", "kafka"): (0, unit),
-                query_script("process", 77): (0, PROCESS),
+                query_script("process", 77): (0, PROCESS_RESPONSE),
                 query_script("settings", 77): (0, f"{self.owner}\nend"),
-                query_script("configuration", 77, "", "", "kafka"): (0, AS_LOGIN),
+                query_script("configuration", 77, "", "", "kafka"): (0, RESPONSE_AS_SSH_USER),
             }
         )
 
-    def run(self, command: str, limit: float, **how: Any) -> CommandResult:
-        words = command.split()
-        if "sudo" not in words:
-            return super().run(command, limit, **how)
-        status, answer = 0, ""
-        if script := how["script"]:
-            self.scripts.append((command, how["secret"]))
+    def run(self, command: str, limit: float, **options: Any) -> CommandResult:
+        arguments = command.split()
+        if "sudo" not in arguments:
+            return super().run(command, limit, **options)
+        exit_code = 0
+        output = ""
+        if script := options["script"]:
+            self.scripts.append((command, options["secret"]))
             name = script.rpartition("\nanswer ")[2].split()[0]
-            status, answer = (0, AS_OWNER.get(name, "end")) if self.sudo_works else (1, "")
-        elif "-v" in words:
-            status = 0 if how["secret"] else 1
-        elif "-ll" in words:
-            answer = self.entries + entry("root", "/usr/sbin/service", is_free=True)
-        elif "-u" in words:
-            status, answer = (0, "/usr/bin/sh -s") if self.entries else (1, "")
-        elif "-l" in words:
-            answer = f"/usr/sbin/service kafka {words[-1]}"
-        return CommandResult(command, status, answer, 0.1)
+            if self.sudo_works:
+                output = RESPONSES_AS_OWNER.get(name, "end")
+            else:
+                exit_code = 1
+        elif "-v" in arguments:
+            exit_code = 0 if options["secret"] else 1
+        elif "-ll" in arguments:
+            output = self.entries + sudoers_entry("root", "/usr/sbin/service", nopasswd=True)
+        elif "-u" in arguments:
+            exit_code, output = (0, "/usr/bin/sh -s") if self.entries else (1, "")
+        elif "-l" in arguments:
+            output = f"/usr/sbin/service kafka {arguments[-1]}"
+        return CommandResult(command, exit_code, output, seconds=0.1)
 
 
 def preflight(shell: SudoHost, password: Secret | None = None) -> Readiness:
@@ -83,7 +89,8 @@ def preflight(shell: SudoHost, password: Secret | None = None) -> Readiness:
     return readiness
 
 
-FREE, ASKS = entry("ALL", "ALL", is_free=True), entry("ALL", "ALL", is_free=False)
+NOPASSWD_FOR_ALL = sudoers_entry("ALL", "ALL", nopasswd=True)
+PASSWORD_FOR_ALL = sudoers_entry("ALL", "ALL", nopasswd=False)
 WITHOUT_PASSWORD = "sudo -n -u kafka sh -s"
 WITH_PASSWORD = "sudo -k -S -p '' -u kafka sh -s"
 
@@ -91,12 +98,20 @@ WITH_PASSWORD = "sudo -k -S -p '' -u kafka sh -s"
 @pytest.mark.parametrize(
     ("entries", "has_password", "command"),
     [
-        (FREE, False, WITHOUT_PASSWORD),
-        (FREE, True, WITHOUT_PASSWORD),
-        (ASKS, True, WITH_PASSWORD),
-        (ASKS + entry("kafka", "/bin/sh", is_free=True), True, WITHOUT_PASSWORD),
-        (ASKS + entry("#999", "/bin/sh", is_free=True), True, WITHOUT_PASSWORD),
-        (ASKS + entry("root", "ALL", is_free=True), True, WITH_PASSWORD),
+        (NOPASSWD_FOR_ALL, False, WITHOUT_PASSWORD),
+        (NOPASSWD_FOR_ALL, True, WITHOUT_PASSWORD),
+        (PASSWORD_FOR_ALL, True, WITH_PASSWORD),
+        (
+            PASSWORD_FOR_ALL + sudoers_entry("kafka", "/bin/sh", nopasswd=True),
+            True,
+            WITHOUT_PASSWORD,
+        ),
+        (
+            PASSWORD_FOR_ALL + sudoers_entry("#999", "/bin/sh", nopasswd=True),
+            True,
+            WITHOUT_PASSWORD,
+        ),
+        (PASSWORD_FOR_ALL + sudoers_entry("root", "ALL", nopasswd=True), True, WITH_PASSWORD),
     ],
 )
 def test_the_password_is_sent_only_if_sudo_needs_it(
@@ -105,14 +120,20 @@ def test_the_password_is_sent_only_if_sudo_needs_it(
     shell = SudoHost(entries)
     password = Secret("correct horse") if has_password else None
     readiness = preflight(shell, password)
-    assert set(shell.scripts) == {(command, password if command == WITH_PASSWORD else None)}
+    expected_password = password if command == WITH_PASSWORD else None
+
+    assert set(shell.scripts) == {(command, expected_password)}
     assert readiness.unchecked == ()
     assert [warning.code for warning in readiness.warnings] == ["disk-nearly-full"]
 
 
 @pytest.mark.parametrize(
     ("entries", "has_password"),
-    [("", False), (ASKS, False), (ASKS + entry("%services", "ALL", is_free=True), True)],
+    [
+        ("", False),
+        (PASSWORD_FOR_ALL, False),
+        (PASSWORD_FOR_ALL + sudoers_entry("%services", "ALL", nopasswd=True), True),
+    ],
     ids=["not allowed", "no password", "unclear listing"],
 )
 def test_sudo_is_not_tried_unless_it_is_known_to_work(entries: str, has_password: bool) -> None:
@@ -120,25 +141,26 @@ def test_sudo_is_not_tried_unless_it_is_known_to_work(entries: str, has_password
     readiness = preflight(shell, Secret("correct horse") if has_password else None)
     assert shell.scripts == []
     assert [check.subject for check in readiness.unchecked] == [SETTINGS, LOG_DIRS]
+
     (line,) = describe_unchecked([readiness, readiness])
     assert "ALL=(kafka) NOPASSWD: /bin/sh" in line
 
 
 @pytest.mark.parametrize(("main_pid", "uses_sudo"), [(77, True), (78, False), (0, False)])
 def test_root_is_used_only_for_the_main_process_of_the_unit(main_pid: int, uses_sudo: bool) -> None:
-    shell = SudoHost(FREE, owner="owner 0 0\nuser root", main_pid=main_pid)
+    shell = SudoHost(NOPASSWD_FOR_ALL, owner="owner 0 0\nuser root", main_pid=main_pid)
     assert bool(preflight(shell).unchecked) != uses_sudo
     assert bool(shell.scripts) == uses_sudo
 
 
 def test_the_user_of_the_node_needs_no_sudo() -> None:
-    shell = SudoHost(FREE, owner="owner 1000 1000\nuser ops")
+    shell = SudoHost(NOPASSWD_FOR_ALL, owner="owner 1000 1000\nuser ops")
     preflight(shell)
     assert shell.scripts == []
 
 
 def test_a_sudo_that_fails_is_not_tried_again() -> None:
-    shell = SudoHost(FREE, sudo_works=False)
+    shell = SudoHost(NOPASSWD_FOR_ALL, sudo_works=False)
     assert preflight(shell).unchecked
     assert len(shell.scripts) == 1
 
@@ -149,25 +171,33 @@ def test_a_process_that_is_not_visible_is_unchecked() -> None:
 
 
 def test_plan_does_not_show_ok_for_a_skipped_check() -> None:
-    skipped = Readiness(is_process_visible=True, unchecked=preflight(SudoHost("")).unchecked)
-    ready = {1: Readiness(is_process_visible=True), 2: skipped}
+    partly_checked = Readiness(
+        is_process_visible=True, unchecked=preflight(SudoHost(entries="")).unchecked
+    )
+    readiness_by_id = {1: Readiness(is_process_visible=True), 2: partly_checked}
     findings = make_findings(
-        {node_id: Broker(node_id, f"n{node_id}") for node_id in ready},
-        dict.fromkeys(ready, MetricsReading(0.0, 0.0, metrics=Metrics(state=3))),
-        ready,
+        {node_id: Broker(node_id, f"n{node_id}") for node_id in readiness_by_id},
+        dict.fromkeys(
+            readiness_by_id, MetricsReading(asked_at=0.0, answered_at=0.0, metrics=Metrics(state=3))
+        ),
+        readiness_by_id,
         allow_cached=False,
         quorum=None,
         commands=lambda _node: ("stop", "start"),
     )
+
     assert [str(finding).split()[0] for finding in findings.values()] == ["ok", "partly"]
 
 
-@pytest.mark.parametrize("entries", [FREE, ""], ids=["sudo", "restricted login"])
+@pytest.mark.parametrize("entries", [NOPASSWD_FOR_ALL, ""], ids=["sudo", "restricted login"])
 def test_private_path_of_if_newer_is_read_as_the_nodes_user(entries: str) -> None:
     shell = SudoHost(entries)
-    denied = "failed find: '/etc/kafka': Permission denied\nend"
-    shell.responses[query_script("changes", 77, "/etc/kafka")] = (0, denied)
+    denied_response = "failed find: '/etc/kafka': Permission denied\nend"
+    shell.responses[query_script("changes", 77, "/etc/kafka")] = (0, denied_response)
     host = Host(shell, "service kafka stop", "service kafka start", paths=["/etc/kafka"])
     change = host.preflight(JVM).change
-    assert change.is_newer is bool(entries)
-    assert ("NOPASSWD: /bin/sh" in change.problem) is not bool(entries)
+    has_sudo = bool(entries)
+    assert change.is_newer is has_sudo
+
+    advises_sudo_rule = "NOPASSWD: /bin/sh" in change.problem
+    assert advises_sudo_rule is not has_sudo

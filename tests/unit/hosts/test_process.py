@@ -1,4 +1,4 @@
-"""Finding a node's process: real answers of hosts, and the real script in real shells."""
+"""Finding a node's process, from sample responses of hosts and with the real script."""
 
 import os
 import re
@@ -45,236 +45,365 @@ from tests.support.local.query_script import (
     unit_lines,
 )
 
-UNIT, OF_101 = ProcessQuery(unit="kafka"), ProcessQuery(node_id=101)
+BY_UNIT = ProcessQuery(unit="kafka")
+BY_ID_101 = ProcessQuery(node_id=101)
 NO_UNIT = ProcessQuery()
 
+# The exit codes of grep, which compares a command line with the process pattern.
+NO_MATCH = 1
+INVALID_PATTERN = 2
+# Bits of the pending signals and of the flags in /proc/PID/stat.
+SIGKILL_BIT = 1 << 8
+SIGTERM_BIT = 1 << 14
+EXITING_FLAGS = 1077944320 | 4  # a JVM's normal flags, and PF_EXITING
 
-FORGOTTEN = unit_lines("inactive", "dead", 0, invocation="", began="0")
-NOT_FOUND = ["MainPID 0", "Id kafka.service", "LoadState not-found"]
+
+UNLOADED_UNIT = unit_lines("inactive", "dead", main=0, invocation="", began="0")
+MISSING_UNIT = ["MainPID 0", "Id kafka.service", "LoadState not-found"]
 
 
-SESSION = "/user.slice/user-1000.slice/session-3.scope"
-MANAGER = "/user.slice/user-1000.slice/user@1000.service/app.slice/run-7.scope"
-OF_SSHD = "/system.slice/ssh.service"
-DOCKER = "/system.slice/docker-4f1d.scope"
-CONTROLLER = "/system.slice/kafka-controller.service"
+SESSION_CGROUP = "/user.slice/user-1000.slice/session-3.scope"
+USER_MANAGER_CGROUP = "/user.slice/user-1000.slice/user@1000.service/app.slice/run-7.scope"
+SSHD_CGROUP = "/system.slice/ssh.service"
+DOCKER_CGROUP = "/system.slice/docker-4f1d.scope"
+CONTROLLER_CGROUP = "/system.slice/kafka-controller.service"
 PRESENT, ABSENT, UNKNOWN, BLIND = Presence
-BROKER = ["process.roles=broker", "node.id=1"]
-CONTROLLER_101 = ["node.id=101", "process.roles=controller"]
-KAFKA, OF_CONTROLLER = java_lines(812), java_lines(900, group=CONTROLLER)
-A_BROKER, A_CONTROLLER = java_lines(812, settings=BROKER), java_lines(900, settings=CONTROLLER_101)
-IN_DOCKER, GOES_ON = java_lines(812, group=DOCKER), java_lines(812, stopping="no")
-RUNNING, OF_DOCKER = unit_lines(name="java"), unit_lines(main=800, name="docker")
-FAILED, INACTIVE = unit_lines("failed", "failed", 0), unit_lines("inactive", "dead", 0)
-OF_INIT = unit_lines("inactive", "dead", 0, program="/etc/rc.d/init.d/kafka")
-IO_GROUP = "/system.slice/_io.acme.kafka.service"  # io is also a controller of cgroups
-OF_IO = ["Id io.acme.kafka.service", f"ControlGroup {IO_GROUP}"]
-OLDER_IN_DOCKER = java_lines(900, ticks=200000, group=DOCKER)
-SECOND = java_lines(900, file="/etc/kafka/controller.properties")
+BROKER_SETTINGS = ["process.roles=broker", "node.id=1"]
+CONTROLLER_SETTINGS = ["node.id=101", "process.roles=controller"]
+KAFKA_JVM = java_lines(812)
+JVM_IN_CONTROLLER_UNIT = java_lines(900, group=CONTROLLER_CGROUP)
+BROKER_JVM = java_lines(812, settings=BROKER_SETTINGS)
+CONTROLLER_JVM = java_lines(900, settings=CONTROLLER_SETTINGS)
+DOCKER_JVM = java_lines(812, group=DOCKER_CGROUP)
+JVM_NOT_STOPPING = java_lines(812, stopping="no")
+RUNNING_UNIT = unit_lines(name="java")
+DOCKER_UNIT = unit_lines(main=800, name="docker")
+FAILED_UNIT = unit_lines("failed", "failed", main=0)
+INACTIVE_UNIT = unit_lines("inactive", "dead", main=0)
+INIT_SCRIPT_UNIT = unit_lines("inactive", "dead", main=0, program="/etc/rc.d/init.d/kafka")
+# systemd adds the underscore, because `io` is also the name of a cgroup controller.
+IO_GROUP = "/system.slice/_io.acme.kafka.service"
+IO_UNIT = ["Id io.acme.kafka.service", f"ControlGroup {IO_GROUP}"]
+OLDER_DOCKER_JVM = java_lines(900, ticks=200000, group=DOCKER_CGROUP)
+SECOND_JVM = java_lines(900, file="/etc/kafka/controller.properties")
 TWO_FILES = "pid 812 (/etc/kafka/server.properties), pid 900 (/etc/kafka/controller.properties)"
-Case = tuple[str, str, ProcessQuery, Presence, str]
 
 
 def case(
-    about: str,
+    description: str,
     *parts: list[str],
-    found: Presence = PRESENT,
-    says: str = "",
-    wanted: ProcessQuery = UNIT,
-    **how: bool,
-) -> Case:
-    """Return what is found, and said, where a host answers this."""
-    says = says or ("pid 812" if found is PRESENT else "")
-    return about, query_output(*parts, **how), wanted, found, says
+    expected: Presence = PRESENT,
+    message: str = "",
+    query: ProcessQuery = BY_UNIT,
+    **output_options: bool,
+) -> Any:
+    """Return a test case in which the host's response consists of ``parts``."""
+    if expected is PRESENT and not message:
+        message = "pid 812"
+    output = query_output(*parts, **output_options)
+    return pytest.param(output, query, expected, message, id=description)
 
 
-CASES: list[Case] = [
-    case("a running unit", RUNNING, KAFKA, says="runs as kafka.service, invocation 1b0e"),
+def stat_output(pid: int, **stat_fields: Any) -> str:
+    """Return the response to a `process` query, which has only the stat line of the process."""
+    stat_line = java_lines(pid, **stat_fields)[1]
+    return query_output([stat_line])
+
+
+CASES = [
+    case(
+        "a running unit", RUNNING_UNIT, KAFKA_JVM, message="runs as kafka.service, invocation 1b0e"
+    ),
     case(
         "a shell around java in the unit",
         unit_lines(main=800, name="bash"),
         java_lines(812, parent=800),
     ),
-    case("a forking unit without a main process", unit_lines(sub="exited", main=0), KAFKA),
-    case("a unit with another Java", unit_lines(main=0), java_lines(5, status=1), KAFKA),
-    case("a unit with a main class of its own", unit_lines(main=0), java_lines(812, status=1)),
-    case("a group with another name", unit_lines(main=0), OF_IO, java_lines(812, group=IO_GROUP)),
-    case("a unit of docker", OF_DOCKER, IN_DOCKER),
-    case("docker without java yet", OF_DOCKER, found=UNKNOWN, says="runs pid 800 (docker)"),
+    case("a forking unit without a main process", unit_lines(sub="exited", main=0), KAFKA_JVM),
+    case("a unit with another Java", unit_lines(main=0), java_lines(5, status=NO_MATCH), KAFKA_JVM),
     case(
-        "a main process that has just exited", unit_lines(), found=UNKNOWN, says="812 (not there)"
+        "a unit with a main class of its own", unit_lines(main=0), java_lines(812, status=NO_MATCH)
     ),
     case(
-        "an old systemd", unit_lines(invocation="", name="java"), KAFKA, says="invocation unknown"
+        "a cgroup that is not named like its unit",
+        unit_lines(main=0),
+        IO_UNIT,
+        java_lines(812, group=IO_GROUP),
     ),
-    case("docker beside a controller", OF_DOCKER, OF_CONTROLLER, found=BLIND),
-    case("a unit that su left", unit_lines(main=0, sub="exited"), java_lines(812, group=SESSION)),
+    case("a unit of docker", DOCKER_UNIT, DOCKER_JVM),
+    case("docker without java yet", DOCKER_UNIT, expected=UNKNOWN, message="runs pid 800 (docker)"),
     case(
-        "su without pam_systemd", unit_lines(main=0, sub="exited"), java_lines(812, group=OF_SSHD)
+        "a main process that has just exited",
+        unit_lines(),
+        expected=UNKNOWN,
+        message="812 (not there)",
     ),
-    case("a failed unit", FAILED, found=ABSENT),
-    case("a crash loop", unit_lines("activating", "auto-restart", 0), found=ABSENT),
-    case("a failed unit, and an older Kafka in Docker", FAILED, OLDER_IN_DOCKER, found=ABSENT),
-    # `service` of RHEL runs an init script by itself, in the session of the login
     case(
-        "an init script that was run by hand", OF_INIT, java_lines(812, ticks=490000, group=SESSION)
+        "an old systemd",
+        unit_lines(invocation="", name="java"),
+        KAFKA_JVM,
+        message="invocation unknown",
     ),
-    case("inactive, beside a controller", INACTIVE, OF_CONTROLLER, found=ABSENT, says="pid 900"),
-    case("inactive, and one of a user", INACTIVE, java_lines(900, group=MANAGER), found=BLIND),
-    case("inactive, and one by hand", INACTIVE, java_lines(900, group=SESSION), found=BLIND),
-    case("a unit that is not known", NOT_FOUND, KAFKA),
-    case("no systemd", KAFKA),
-    case("no unit, none", java_lines(5, status=1), found=ABSENT, wanted=NO_UNIT),
-    case("no unit, one", java_lines(5, status=1), KAFKA, wanted=NO_UNIT),
-    case("no unit, two", KAFKA, SECOND, found=BLIND, says=TWO_FILES, wanted=NO_UNIT),
-    case("two, told apart by their ids", A_BROKER, A_CONTROLLER, says="pid 900", wanted=OF_101),
+    case("docker beside a controller", DOCKER_UNIT, JVM_IN_CONTROLLER_UNIT, expected=BLIND),
     case(
-        "two of one id, told apart by their roles",
-        A_BROKER,
-        java_lines(900, settings=["node.id=1", *CONTROLLER_101[1:]]),
-        wanted=ProcessQuery(node_id=1, is_broker=True),
+        "su moved the JVM out of the unit",
+        unit_lines(main=0, sub="exited"),
+        java_lines(812, group=SESSION_CGROUP),
     ),
-    case("only the other by its id", A_BROKER, found=ABSENT, says="pid 812", wanted=OF_101),
     case(
-        "two, and one may be of another cluster",
-        KAFKA,
-        A_CONTROLLER,
-        found=BLIND,
-        says="Cannot read node.id from the properties file of pid 812. Set --process",
-        wanted=OF_101,
+        "su without pam_systemd",
+        unit_lines(main=0, sub="exited"),
+        java_lines(812, group=SSHD_CGROUP),
     ),
-    case("two, and one of them tells its id", KAFKA, A_CONTROLLER, wanted=ProcessQuery(node_id=1)),
+    case("a failed unit", FAILED_UNIT, expected=ABSENT),
+    case("a crash loop", unit_lines("activating", "auto-restart", main=0), expected=ABSENT),
+    case(
+        "a failed unit, and an older Kafka in Docker",
+        FAILED_UNIT,
+        OLDER_DOCKER_JVM,
+        expected=ABSENT,
+    ),
+    # On RHEL, `service` runs an init script directly, in the SSH session.
+    case(
+        "an init script that was run by hand",
+        INIT_SCRIPT_UNIT,
+        java_lines(812, ticks=490000, group=SESSION_CGROUP),
+    ),
+    case(
+        "inactive, beside a controller",
+        INACTIVE_UNIT,
+        JVM_IN_CONTROLLER_UNIT,
+        expected=ABSENT,
+        message="pid 900",
+    ),
+    case(
+        "an inactive unit, and a JVM under a user's systemd",
+        INACTIVE_UNIT,
+        java_lines(900, group=USER_MANAGER_CGROUP),
+        expected=BLIND,
+    ),
+    case(
+        "an inactive unit, and a manually started JVM",
+        INACTIVE_UNIT,
+        java_lines(900, group=SESSION_CGROUP),
+        expected=BLIND,
+    ),
+    case("a unit that is not known", MISSING_UNIT, KAFKA_JVM),
+    case("no systemd", KAFKA_JVM),
+    case(
+        "no unit and no Kafka process",
+        java_lines(5, status=NO_MATCH),
+        expected=ABSENT,
+        query=NO_UNIT,
+    ),
+    case("no unit and one Kafka process", java_lines(5, status=NO_MATCH), KAFKA_JVM, query=NO_UNIT),
+    case(
+        "no unit and two Kafka processes",
+        KAFKA_JVM,
+        SECOND_JVM,
+        expected=BLIND,
+        message=TWO_FILES,
+        query=NO_UNIT,
+    ),
+    case(
+        "two nodes with different IDs",
+        BROKER_JVM,
+        CONTROLLER_JVM,
+        message="pid 900",
+        query=BY_ID_101,
+    ),
+    case(
+        "two nodes with the same ID and different roles",
+        BROKER_JVM,
+        java_lines(900, settings=["node.id=1", *CONTROLLER_SETTINGS[1:]]),
+        query=ProcessQuery(node_id=1, is_broker=True),
+    ),
+    case(
+        "only a node with another ID",
+        BROKER_JVM,
+        expected=ABSENT,
+        message="pid 812",
+        query=BY_ID_101,
+    ),
+    case(
+        "the matching ID may belong to another cluster",
+        KAFKA_JVM,
+        CONTROLLER_JVM,
+        expected=BLIND,
+        message="Cannot read node.id from the properties file of pid 812. Set --process",
+        query=BY_ID_101,
+    ),
+    case(
+        "the other node is ruled out by its ID",
+        KAFKA_JVM,
+        CONTROLLER_JVM,
+        query=ProcessQuery(node_id=1),
+    ),
     case(
         "a pattern that matches another node",
-        A_BROKER,
-        found=ABSENT,
-        says="pid 812",
-        wanted=ProcessQuery(pattern="x", node_id=101),
+        BROKER_JVM,
+        expected=ABSENT,
+        message="pid 812",
+        query=ProcessQuery(pattern="x", node_id=101),
     ),
     case(
-        "a pattern that is given, whatever the unit is",
-        RUNNING,
-        java_lines(812, status=1),
-        OF_CONTROLLER,
-        says="pid 900",
-        wanted=ProcessQuery("kafka", "my.Kafka"),
+        "an explicit pattern overrides the unit",
+        RUNNING_UNIT,
+        java_lines(812, status=NO_MATCH),
+        JVM_IN_CONTROLLER_UNIT,
+        message="pid 900",
+        query=ProcessQuery(unit="kafka", pattern="my.Kafka"),
     ),
     case(
         "a pattern that matches two, and the unit has one",
-        RUNNING,
-        KAFKA,
-        OF_CONTROLLER,
-        wanted=ProcessQuery("kafka", "my.Kafka"),
+        RUNNING_UNIT,
+        KAFKA_JVM,
+        JVM_IN_CONTROLLER_UNIT,
+        query=ProcessQuery(unit="kafka", pattern="my.Kafka"),
     ),
     case(
-        "a broker, and a controller is meant",
-        RUNNING,
-        A_BROKER,
-        found=BLIND,
-        says="pid 812 (/etc/kafka/server.properties). Correct --controller-stop-command",
-        wanted=ProcessQuery("kafka", node_id=101, is_broker=False),
+        "the controller's unit runs a broker",
+        RUNNING_UNIT,
+        BROKER_JVM,
+        expected=BLIND,
+        message="pid 812 (/etc/kafka/server.properties). Correct --controller-stop-command",
+        query=ProcessQuery(unit="kafka", node_id=101, is_broker=False),
     ),
     case(
-        "a JVM about to run something",
-        KAFKA,
+        "a forked child of the JVM before its exec",
+        KAFKA_JVM,
         java_lines(950, parent=812, threads=1),
-        wanted=NO_UNIT,
+        query=NO_UNIT,
     ),
-    case("a zombie", java_lines(812, state="Z", threads=1), found=ABSENT, wanted=NO_UNIT),
-    case("one that exited meanwhile", ["java 812 1 0"], found=ABSENT, wanted=NO_UNIT),
-    case("a number that systemd does not know", RUNNING, ["NRestarts [not set]"], KAFKA),
-    case("a zombie with threads", java_lines(812, state="Z"), wanted=NO_UNIT),
+    case("a zombie", java_lines(812, state="Z", threads=1), expected=ABSENT, query=NO_UNIT),
     case(
-        "it gives its memory back",
-        java_lines(812, status=1, length=0),
-        found=UNKNOWN,
-        wanted=NO_UNIT,
+        "a process that exited during the search", ["java 812 1 0"], expected=ABSENT, query=NO_UNIT
+    ),
+    case("systemd has no restart count", RUNNING_UNIT, ["NRestarts [not set]"], KAFKA_JVM),
+    case("a zombie with threads", java_lines(812, state="Z"), query=NO_UNIT),
+    case(
+        "an exiting process with an empty command line",
+        java_lines(812, status=NO_MATCH, length=0),
+        expected=UNKNOWN,
+        query=NO_UNIT,
     ),
     case(
-        "an old kernel cut it", java_lines(812, status=1, length=4096), found=BLIND, wanted=NO_UNIT
+        "an old kernel truncated the command line",
+        java_lines(812, status=NO_MATCH, length=4096),
+        expected=BLIND,
+        query=NO_UNIT,
     ),
     case(
-        "an old kernel cut that of another node behind its main class",
-        java_lines(812, length=4096, settings=BROKER),
-        found=ABSENT,
-        wanted=OF_101,
+        "another node's command line is truncated after its main class",
+        java_lines(812, length=4096, settings=BROKER_SETTINGS),
+        expected=ABSENT,
+        query=BY_ID_101,
     ),
-    case("one that cannot be read", ["unread 77"], found=UNKNOWN, says="pid 77", wanted=NO_UNIT),
+    case("an unreadable process", ["unread 77"], expected=UNKNOWN, message="pid 77", query=NO_UNIT),
     case(
-        "a pattern that is none",
-        java_lines(812, status=2),
-        found=BLIND,
-        wanted=ProcessQuery(pattern="("),
+        "an invalid pattern",
+        java_lines(812, status=INVALID_PATTERN),
+        expected=BLIND,
+        query=ProcessQuery(pattern="("),
     ),
-    case("hidepid without a unit", found=BLIND, sees=False, wanted=NO_UNIT),
-    case("hidepid, and our own", KAFKA, sees=False, wanted=NO_UNIT),
+    case("hidepid without a unit", expected=BLIND, sees=False, query=NO_UNIT),
+    case("hidepid, and a JVM of the SSH user", KAFKA_JVM, sees=False, query=NO_UNIT),
     case("hidepid with a unit", unit_lines(), sees=False),
     case(
         "hidepid with a unit of docker",
         unit_lines(program="/usr/bin/docker"),
-        found=BLIND,
+        expected=BLIND,
         sees=False,
     ),
-    case("hidepid, and a unit without a process", unit_lines(main=0), found=BLIND, sees=False),
-    case("hidepid, and an old systemd", unit_lines(invocation=""), found=BLIND, sees=False),
+    case("hidepid, and a unit without a process", unit_lines(main=0), expected=BLIND, sees=False),
+    case("hidepid, and an old systemd", unit_lines(invocation=""), expected=BLIND, sees=False),
     case(
-        "hidepid, and a shell of ours", unit_lines(main=800, name="sh"), found=UNKNOWN, sees=False
+        "hidepid, and a shell of the SSH user",
+        unit_lines(main=800, name="sh"),
+        expected=UNKNOWN,
+        sees=False,
     ),
-    case("hidepid with a failed unit", FAILED, found=ABSENT, sees=False),
-    case("hidepid with a unit that systemd has forgotten", FORGOTTEN, found=UNKNOWN, sees=False),
-    case("an answer that was cut", KAFKA, found=UNKNOWN, end=False, wanted=NO_UNIT),
-    (
-        "a host that could not run `cat`",
-        query_output(KAFKA).replace(HEAD[1], "self "),
-        UNIT,
+    case("hidepid with a failed unit", FAILED_UNIT, expected=ABSENT, sees=False),
+    case(
+        "hidepid with a unit that systemd has forgotten",
+        UNLOADED_UNIT,
+        expected=UNKNOWN,
+        sees=False,
+    ),
+    case("a truncated response", KAFKA_JVM, expected=UNKNOWN, end=False, query=NO_UNIT),
+    pytest.param(
+        query_output(KAFKA_JVM).replace(HEAD[1], "self "),
+        BY_UNIT,
         UNKNOWN,
         "",
+        id="a host that could not run `cat`",
     ),
-    ("another answer", "sh: not found", NO_UNIT, UNKNOWN, ""),
-    ("no answer", "", NO_UNIT, UNKNOWN, ""),
+    pytest.param("sh: not found", NO_UNIT, UNKNOWN, "", id="an unrelated response"),
+    pytest.param("", NO_UNIT, UNKNOWN, "", id="an empty response"),
 ]
 
 
-@pytest.mark.parametrize("case", CASES, ids=lambda case: case[0])
-def test_process_is_identified_only_if_unambiguous(case: Case) -> None:
-    _, output, wanted, presence, words = case
-    found = choose(output, wanted)
-    assert found.presence is presence and words in found.description
-    assert (found.jvm is not None) is (presence is Presence.PRESENT)
+@pytest.mark.parametrize(("output", "query", "presence", "message"), CASES)
+def test_process_is_identified_only_if_unambiguous(
+    output: str, query: ProcessQuery, presence: Presence, message: str
+) -> None:
+    result = choose(output, query)
+
+    assert result.presence is presence
+    assert message in result.description
+    assert (result.jvm is not None) is (presence is Presence.PRESENT)
 
 
 def test_only_the_main_process_is_described_as_the_unit() -> None:
-    words = choose(query_output(OF_DOCKER, IN_DOCKER), UNIT).description
-    assert words == "pid 812 (/etc/kafka/server.properties) runs"
+    description = choose(query_output(DOCKER_UNIT, DOCKER_JVM), BY_UNIT).description
+    assert description == "pid 812 (/etc/kafka/server.properties) runs"
 
 
-def test_only_a_process_with_another_id_is_called_another_node() -> None:
-    for node_id, is_another in (101, False), (1, True):
-        other = java_lines(900, group=CONTROLLER, settings=CONTROLLER_101)
-        found = choose(query_output(INACTIVE, other), ProcessQuery("kafka", node_id=node_id))
-        assert (
-            "pid 900" in found.description and ("another node" in found.description) is is_another
-        )
+@pytest.mark.parametrize(("node_id", "is_another_node"), [(101, False), (1, True)])
+def test_only_a_process_with_another_id_is_called_another_node(
+    node_id: int, is_another_node: bool
+) -> None:
+    neighbour = java_lines(900, group=CONTROLLER_CGROUP, settings=CONTROLLER_SETTINGS)
+    result = choose(
+        query_output(INACTIVE_UNIT, neighbour), ProcessQuery(unit="kafka", node_id=node_id)
+    )
+
+    assert "pid 900" in result.description
+    assert ("another node" in result.description) is is_another_node
 
 
 def test_default_pattern_matches_only_kafka_main_classes() -> None:
-    classes = ["kafka.Kafka", "io.confluent.support.metrics.SupportedKafka"]
-    others = ["com.acme.kafka.KafkaReplay", "org.apache.kafka.connect.cli.ConnectDistributed"]
+    kafka_classes = ["kafka.Kafka", "io.confluent.support.metrics.SupportedKafka"]
+    other_classes = [
+        "com.acme.kafka.KafkaReplay",
+        "org.apache.kafka.connect.cli.ConnectDistributed",
+    ]
     line = "java -cp /usr/share/java/kafka/kafka.jar {} /etc/kafka/server.properties"
-    found = [one for one in classes + others if re.search(DEFAULT_PATTERN, line.format(one))]
-    assert found == classes
+    matches = [
+        main_class
+        for main_class in kafka_classes + other_classes
+        if re.search(DEFAULT_PATTERN, line.format(main_class))
+    ]
+
+    assert matches == kafka_classes
 
 
 def test_found_process_has_an_identity_and_an_age() -> None:
-    found = choose(query_output(RUNNING, KAFKA), UNIT)
-    assert found.jvm == Jvm(1764034000000, 2000000, 812, (BOOT_ID, 812, 300000))
-    assert found.restarts == 2
-    hidden = choose(query_output(unit_lines(), sees=False), UNIT)
-    assert hidden.jvm == Jvm(1764034000150, 1999850, 812, (BOOT_ID, INVOCATION))
+    result = choose(query_output(RUNNING_UNIT, KAFKA_JVM), BY_UNIT)
+    assert result.jvm == Jvm(
+        start_ms=1764034000000, uptime_ms=2000000, pid=812, identity=(BOOT_ID, 812, 300000)
+    )
+    assert result.restarts == 2
+
+    hidden_process = choose(query_output(unit_lines(), sees=False), BY_UNIT)
+    assert hidden_process.jvm == Jvm(
+        start_ms=1764034000150, uptime_ms=1999850, pid=812, identity=(BOOT_ID, INVOCATION)
+    )
 
 
-def test_exit_of_the_last_unit_invocation_is_reported() -> None:
-    for state, result, how in (
+@pytest.mark.parametrize(
+    ("state", "result_and_code", "expected_text"),
+    [
         ("failed failed", "exit-code 1", "it exited with code 1"),
         ("activating auto-restart", "exit-code 1", "it exited with code 1"),
         ("inactive dead", "success 0", "it exited with code 0"),
@@ -283,88 +412,120 @@ def test_exit_of_the_last_unit_invocation_is_reported() -> None:
         ("failed failed", "exit-code 203", "203: its executable is missing"),
         ("failed failed", "resources", "it exited (resources)"),
         ("failed failed", "", "it exited (reason unknown)"),
-    ):
-        names = "Result", "ExecMainStatus"
-        said = [" ".join(pair) for pair in zip(names, result.split(), strict=False)]
-        found = choose(query_output(unit_lines(*state.split(), 0), said), UNIT)
-        run = found.run
-        assert run is not None and how in str(run) and run.unit == "kafka.service", result
-        assert (run.invocation, round(run.age_s)) == (INVOCATION, 2000)
-        assert run.is_restarted is state.startswith("activating")
-        assert found.has_failed is state.startswith("failed")
+    ],
+)
+def test_exit_of_the_last_unit_invocation_is_reported(
+    state: str, result_and_code: str, expected_text: str
+) -> None:
+    names = "Result", "ExecMainStatus"
+    exit_lines = [" ".join(pair) for pair in zip(names, result_and_code.split(), strict=False)]
+    active_state, sub_state = state.split()
+    unit = unit_lines(active_state, sub_state, main=0)
+    result = choose(query_output(unit, exit_lines), BY_UNIT)
+    invocation = result.run
+
+    assert invocation is not None
+    assert expected_text in str(invocation)
+    assert invocation.unit == "kafka.service"
+    assert invocation.invocation == INVOCATION
+    assert round(invocation.age_s) == 2000
+    assert invocation.is_restarted is state.startswith("activating")
+    assert result.has_failed is state.startswith("failed")
 
 
 def test_running_or_forgotten_unit_has_no_exit_to_report() -> None:
-    run = choose(query_output(RUNNING, KAFKA), UNIT).run
-    assert run is not None and run.end == ""
-    for output in (query_output(FORGOTTEN), query_output(INACTIVE, IN_DOCKER)):
-        assert choose(output, UNIT).run is None
+    invocation = choose(query_output(RUNNING_UNIT, KAFKA_JVM), BY_UNIT).run
+    assert invocation is not None
+    assert invocation.end == ""
+
+    for output in (query_output(UNLOADED_UNIT), query_output(INACTIVE_UNIT, DOCKER_JVM)):
+        assert choose(output, BY_UNIT).run is None
 
 
-def test_controlled_shutdown_is_detected_from_threads_or_the_unit() -> None:
-    wanted = {
-        (query_output(java_lines(812, stopping="yes")), NO_UNIT): True,
-        (query_output(GOES_ON), NO_UNIT): False,
-        # the kernel ends it, and the thread that stopped it was the first to go
-        (query_output(java_lines(812, stopping="no", pending=1 << 8)), NO_UNIT): True,
-        (query_output(java_lines(812, stopping="no", flags=1077944320 | 4)), NO_UNIT): True,
-        (query_output(java_lines(812, stopping="no", state="Z")), NO_UNIT): True,
-        (query_output(java_lines(812, stopping="no", pending=1 << 14)), NO_UNIT): False,  # SIGTERM
-        (query_output(KAFKA), NO_UNIT): None,  # an old Java 8 names no threads
-        (query_output(GOES_ON, java_lines(7, status=1, stopping="yes")), NO_UNIT): False,
-        (query_output(RUNNING, GOES_ON), UNIT): False,
-        (query_output(unit_lines("deactivating", "stop-sigterm"), KAFKA), UNIT): True,
-        (query_output(unit_lines("deactivating", "stop-sigterm"), sees=False), UNIT): True,
-        (query_output(unit_lines(), sees=False), UNIT): None,
-        (query_output(unit_lines("deactivating", "stop-post", 0)), UNIT): None,
-        (query_output(unit_lines("deactivating", "stop", 800), IN_DOCKER), UNIT): True,
-    }
-    assert {case: choose(*case).is_stopping for case in wanted} == wanted
+@pytest.mark.parametrize(
+    ("output", "query", "is_stopping"),
+    [
+        (query_output(java_lines(812, stopping="yes")), NO_UNIT, True),
+        (query_output(JVM_NOT_STOPPING), NO_UNIT, False),
+        # The kernel is tearing the process down, and its shutdown thread has already exited.
+        (query_output(java_lines(812, stopping="no", pending=SIGKILL_BIT)), NO_UNIT, True),
+        (query_output(java_lines(812, stopping="no", flags=EXITING_FLAGS)), NO_UNIT, True),
+        (query_output(java_lines(812, stopping="no", state="Z")), NO_UNIT, True),
+        (query_output(java_lines(812, stopping="no", pending=SIGTERM_BIT)), NO_UNIT, False),
+        (query_output(KAFKA_JVM), NO_UNIT, None),  # an old Java 8 names no threads
+        (
+            query_output(JVM_NOT_STOPPING, java_lines(7, status=NO_MATCH, stopping="yes")),
+            NO_UNIT,
+            False,
+        ),
+        (query_output(RUNNING_UNIT, JVM_NOT_STOPPING), BY_UNIT, False),
+        (query_output(unit_lines("deactivating", "stop-sigterm"), KAFKA_JVM), BY_UNIT, True),
+        (query_output(unit_lines("deactivating", "stop-sigterm"), sees=False), BY_UNIT, True),
+        (query_output(unit_lines(), sees=False), BY_UNIT, None),
+        (query_output(unit_lines("deactivating", "stop-post", main=0)), BY_UNIT, None),
+        (query_output(unit_lines("deactivating", sub="stop", main=800), DOCKER_JVM), BY_UNIT, True),
+    ],
+)
+def test_controlled_shutdown_is_detected_from_threads_or_the_unit(
+    output: str, query: ProcessQuery, is_stopping: bool | None
+) -> None:
+    assert choose(output, query).is_stopping is is_stopping
 
 
 def test_active_unit_without_a_process_is_detected() -> None:
-    is_exited = unit_lines(main=0, sub="exited")
-    assert choose(query_output(is_exited), UNIT).is_exited
-    assert not choose(
-        query_output(is_exited, java_lines(812, group=SESSION)), UNIT
-    ).is_exited  # su has left it
-    assert not choose(query_output(INACTIVE), UNIT).is_exited
+    exited_unit = unit_lines(main=0, sub="exited")
+    jvm_started_by_su = java_lines(812, group=SESSION_CGROUP)
+
+    assert choose(query_output(exited_unit), BY_UNIT).is_exited
+    assert not choose(query_output(exited_unit, jvm_started_by_su), BY_UNIT).is_exited
+    assert not choose(query_output(INACTIVE_UNIT), BY_UNIT).is_exited
 
 
-FOUND = Jvm(0, 0, 812, (BOOT_ID, 812, 300000))
-ELSEWHERE = Jvm(0, 0, 812, ("another boot", 812, 300000))
-HIDDEN = Jvm(0, 0, 812, (BOOT_ID, INVOCATION))  # its host shows the run of its unit alone
+VISIBLE_JVM = Jvm(start_ms=0, uptime_ms=0, pid=812, identity=(BOOT_ID, 812, 300000))
+JVM_OF_EARLIER_BOOT = Jvm(start_ms=0, uptime_ms=0, pid=812, identity=("another boot", 812, 300000))
+HIDDEN_JVM = Jvm(
+    start_ms=0, uptime_ms=0, pid=812, identity=(BOOT_ID, INVOCATION)
+)  # only the unit's invocation is visible
 
 
-def test_process_presence_follows_its_identity_and_not_its_pid() -> None:
-    wanted = {
-        (query_output(KAFKA[1:2]), FOUND): PRESENT,
-        (query_output(java_lines(812, state="Z")[1:2]), FOUND): PRESENT,
-        (query_output(java_lines(812, state="Z", threads=1)[1:2]), FOUND): ABSENT,
-        (query_output(java_lines(812, ticks=490000)[1:2]), FOUND): ABSENT,  # the pid was given anew
-        (query_output(), FOUND): ABSENT,
-        (query_output(KAFKA[1:2]), ELSEWHERE): ABSENT,
-        (query_output(sees=False), FOUND): ABSENT,  # it was seen before
-        (query_output(["unread 812"]), FOUND): UNKNOWN,
-        (query_output(["stat x"]), FOUND): UNKNOWN,
-        (query_output(end=False), FOUND): UNKNOWN,
-        ("", FOUND): UNKNOWN,
-        (query_output(), Jvm(0, 0, 812)): UNKNOWN,
-        (query_output(unit_lines()), Jvm(0, 0, 812, ("another boot", INVOCATION))): ABSENT,
-        (query_output(unit_lines()), HIDDEN): PRESENT,
-        (query_output(unit_lines("deactivating", "stop-sigterm")), HIDDEN): PRESENT,
-        (query_output(unit_lines("deactivating", "stop-post", 0)), HIDDEN): UNKNOWN,
-        (query_output(INACTIVE), HIDDEN): ABSENT,
-        (query_output(unit_lines("activating", "auto-restart", 0)), HIDDEN): ABSENT,
-        (query_output(unit_lines(invocation="another")), HIDDEN): ABSENT,
-        (query_output(unit_lines(invocation="")), HIDDEN): PRESENT,
-        (query_output(NOT_FOUND), HIDDEN): UNKNOWN,
-    }
-    assert {case: observe(*case).presence for case in wanted} == wanted
+@pytest.mark.parametrize(
+    ("output", "jvm", "expected"),
+    [
+        (stat_output(pid=812), VISIBLE_JVM, PRESENT),
+        (stat_output(pid=812, state="Z"), VISIBLE_JVM, PRESENT),
+        (stat_output(pid=812, state="Z", threads=1), VISIBLE_JVM, ABSENT),
+        (stat_output(pid=812, ticks=490000), VISIBLE_JVM, ABSENT),  # the PID was reused
+        (query_output(), VISIBLE_JVM, ABSENT),
+        (stat_output(pid=812), JVM_OF_EARLIER_BOOT, ABSENT),
+        (query_output(sees=False), VISIBLE_JVM, ABSENT),  # the process used to be visible
+        (query_output(["unread 812"]), VISIBLE_JVM, UNKNOWN),
+        (query_output(["stat x"]), VISIBLE_JVM, UNKNOWN),
+        (query_output(end=False), VISIBLE_JVM, UNKNOWN),
+        ("", VISIBLE_JVM, UNKNOWN),
+        (query_output(), Jvm(start_ms=0, uptime_ms=0, pid=812), UNKNOWN),
+        (
+            query_output(unit_lines()),
+            Jvm(start_ms=0, uptime_ms=0, pid=812, identity=("another boot", INVOCATION)),
+            ABSENT,
+        ),
+        (query_output(unit_lines()), HIDDEN_JVM, PRESENT),
+        (query_output(unit_lines("deactivating", "stop-sigterm")), HIDDEN_JVM, PRESENT),
+        (query_output(unit_lines("deactivating", "stop-post", main=0)), HIDDEN_JVM, UNKNOWN),
+        (query_output(INACTIVE_UNIT), HIDDEN_JVM, ABSENT),
+        (query_output(unit_lines("activating", "auto-restart", main=0)), HIDDEN_JVM, ABSENT),
+        (query_output(unit_lines(invocation="another")), HIDDEN_JVM, ABSENT),
+        (query_output(unit_lines(invocation="")), HIDDEN_JVM, PRESENT),
+        (query_output(MISSING_UNIT), HIDDEN_JVM, UNKNOWN),
+    ],
+)
+def test_process_presence_follows_its_identity_and_not_its_pid(
+    output: str, jvm: Jvm, expected: Presence
+) -> None:
+    assert observe(output, jvm).presence is expected
 
 
 def test_unit_name_is_parsed_only_from_a_simple_start_command() -> None:
-    named = {
+    unit_by_command = {
         "service kafka start": "kafka",
         "/usr/sbin/service kafka restart": "kafka",
         "systemctl start kafka": "kafka",
@@ -374,7 +535,7 @@ def test_unit_name_is_parsed_only_from_a_simple_start_command() -> None:
         "/etc/init.d/kafka start": "kafka",
         "/etc/rc.d/init.d/kafka start": "kafka",
     }
-    others = [
+    unsupported_commands = [
         "systemctl start kafka zookeeper",
         "systemctl -H n2 start kafka",
         "systemctl --host=n2 start kafka",
@@ -393,20 +554,23 @@ def test_unit_name_is_parsed_only_from_a_simple_start_command() -> None:
         "systemctl",
         "",
     ]
-    wanted = {**named, **dict.fromkeys(others, "")}
-    assert {command: unit_name(command) for command in wanted} == wanted
+    expected = {**unit_by_command, **dict.fromkeys(unsupported_commands, "")}
+
+    assert {command: unit_name(command) for command in expected} == expected
 
 
 def test_systemd_time_span_is_parsed() -> None:
-    wanted = {"1min 30s": 90.0, "5min": 300.0, "1h 2min 3.5s": 3723.5, "500ms": 0.5}
-    wanted |= dict.fromkeys(("infinity", "", "1w 2d"))
-    assert {span: seconds(span) for span in wanted} == wanted
+    expected_seconds = {"1min 30s": 90.0, "5min": 300.0, "1h 2min 3.5s": 3723.5, "500ms": 0.5}
+    expected_seconds |= dict.fromkeys(("infinity", "", "1w 2d"))
+    assert {span: seconds(span) for span in expected_seconds} == expected_seconds
 
 
 def test_stat_is_parsed_with_parentheses_and_spaces_in_the_name() -> None:
     line = java_lines(7)[1].removeprefix("stat ").replace("(java)", "(a ) S 1 (b)")
-    seen = parse_stat(line)
-    assert seen is not None and (seen.pid, seen.ticks) == (7, 300000)
+    stat = parse_stat(line)
+
+    assert stat is not None
+    assert (stat.pid, stat.ticks) == (7, 300000)
 
 
 NODE = Broker(7, "n7.example.org", is_broker=False, is_controller=True)
@@ -414,241 +578,302 @@ NODE = Broker(7, "n7.example.org", is_broker=False, is_controller=True)
 
 def test_only_the_exact_placeholders_of_a_command_are_replaced() -> None:
     assert for_node("start.sh {host} {id} {id}", NODE) == "start.sh n7.example.org 7 7"
-    others = "sh -c 'echo ${VAR} ${id}'; awk '{print $1}' {} {ID}"
-    assert for_node(others, NODE) == others
+    command_with_braces = "sh -c 'echo ${VAR} ${id}'; awk '{print $1}' {} {ID}"
+    assert for_node(command_with_braces, NODE) == command_with_braces
 
 
 def test_a_node_has_its_own_commands_and_pattern() -> None:
     argv = ["--bootstrap-server=n1:9092", "--start-command=start", "--stop-command=stop"]
     argv += ["--controller-stop-command=stop c{id}"]
     argv += ["--process-pattern=/{host}/broker-{id}[.]properties a{2}"]
-    factory = host_factory(parse(argv), {}, None, print_warning)
+    factory = host_factory(parse(argv), {}, ask=None, warn=print_warning)
     assert factory.commands_of(NODE) == ("stop c7", "start")
     assert factory.commands_of(Broker(8, "n8", is_controller=True)) == ("stop", "start")
-    ways: Any = {7: FakeShell()}
-    found = factory.hosts({7: NODE}, ways)[7]._node.process_query.pattern
-    assert found == r"/n7\.example\.org/broker-7[.]properties a{2}"
+
+    shells: Any = {7: FakeShell()}
+    pattern = factory.hosts({7: NODE}, shells)[7]._node.process_query.pattern
+    assert pattern == r"/n7\.example\.org/broker-7[.]properties a{2}"
 
 
 def broker_host(output: str, start: str = "systemctl start kafka") -> tuple[Host, FakeShell]:
-    unit_of_it = unit_name(start)
-    questions = [
-        query_script("search", unit_of_it, DEFAULT_PATTERN),
+    unit = unit_name(start)
+    queries = [
+        query_script("search", unit, DEFAULT_PATTERN),
         query_script("process", 812),
-        query_script("unit", unit_of_it),
+        query_script("unit", unit),
     ]
-    shell = FakeShell({one: (0, output) for one in questions})
+    shell = FakeShell({query: (0, output) for query in queries})
     return Host(shell, "systemctl stop kafka", start), shell
 
 
 def test_preflight_finds_the_process() -> None:
-    host, _ = broker_host(query_output(RUNNING, KAFKA))
-    found = host.preflight(None)
-    assert found.is_process_visible and host.sees_process and found.process == host.find_process()
+    host, _ = broker_host(query_output(RUNNING_UNIT, KAFKA_JVM))
+    readiness = host.preflight(jvm=None)
+
+    assert readiness.is_process_visible
+    assert host.sees_process
+    assert readiness.process == host.find_process()
     assert not host.has_lookalikes
 
 
-HERE = ["node.id=1", "advertised.listeners=SSL://n1:9093,PLAINTEXT://n1:9092"]
-LOGS = ["node.id=1", "listeners=PLAINTEXT://:9192"]
+OWN_LISTENERS = ["node.id=1", "advertised.listeners=SSL://n1:9093,PLAINTEXT://n1:9092"]
+OTHER_PORT = ["node.id=1", "listeners=PLAINTEXT://:9192"]
 OTHER_ADDRESS = ["node.id=1", "listeners=PLAINTEXT://n1-logs:9092"]
 
 
-def test_commands_for_another_clusters_node_with_the_same_id_are_refused() -> None:
-    for jvm, of_unit, beside, is_refused in (
-        (None, LOGS, HERE, True),  # another port
-        (None, OTHER_ADDRESS, HERE, True),
-        (None, HERE, LOGS, False),
-        (None, [], HERE, False),  # it cannot be read
-        (None, LOGS, [], False),  # its file may have been changed for this restart
-        (Jvm(0, 2_000_000, 900), [], [], True),
-        (Jvm(0, 2_000_000, 812), LOGS, HERE, False),
-    ):
-        other = java_lines(900, group="/system.slice/kafka-logs.service", settings=beside)
-        shell = broker_host(query_output(RUNNING, java_lines(812, settings=of_unit), other))[1]
-        if jvm is not None:
-            shell.responses[query_script("process", jvm.pid)] = (
-                0,
-                query_output(java_lines(jvm.pid or 0)[1:2]),
-            )
-        commands = ("systemctl stop kafka", "systemctl start kafka")
-        found = Host(shell, *commands, node=Broker(1, "n1", port=9092)).preflight(jvm).process
-        assert found is not None and found.is_for_another_node is is_refused, (jvm, of_unit, beside)
-        told = (
-            "another node, pid 812 " in found.description
-            and "its process is pid 900 " in found.description
-        )
-        assert told or not is_refused
+@pytest.mark.parametrize(
+    ("jvm", "unit_settings", "neighbour_settings", "is_refused"),
+    [
+        (None, OTHER_PORT, OWN_LISTENERS, True),  # another port
+        (None, OTHER_ADDRESS, OWN_LISTENERS, True),
+        (None, OWN_LISTENERS, OTHER_PORT, False),
+        (None, [], OWN_LISTENERS, False),  # the unit's settings are unreadable
+        (None, OTHER_PORT, [], False),  # this restart may be changing the port
+        (Jvm(start_ms=0, uptime_ms=2_000_000, pid=900), [], [], True),
+        (Jvm(start_ms=0, uptime_ms=2_000_000, pid=812), OTHER_PORT, OWN_LISTENERS, False),
+    ],
+)
+def test_commands_for_another_clusters_node_with_the_same_id_are_refused(
+    jvm: Jvm | None, unit_settings: list[str], neighbour_settings: list[str], is_refused: bool
+) -> None:
+    neighbour = java_lines(
+        900, group="/system.slice/kafka-logs.service", settings=neighbour_settings
+    )
+    _, shell = broker_host(
+        query_output(RUNNING_UNIT, java_lines(812, settings=unit_settings), neighbour)
+    )
+    if jvm is not None:
+        shell.responses[query_script("process", jvm.pid)] = (0, stat_output(jvm.pid))
+    commands = ("systemctl stop kafka", "systemctl start kafka")
+    result = Host(shell, *commands, node=Broker(1, "n1", port=9092)).preflight(jvm).process
+    assert result is not None
+    assert result.is_for_another_node is is_refused
+
+    if is_refused:
+        assert "another node, pid 812 " in result.description
+        assert "its process is pid 900 " in result.description
 
 
 def test_stop_and_start_commands_for_different_nodes_are_refused() -> None:
-    """The stopped one would stay down."""
-    launcher = java_lines(812, group=CONTROLLER, status=1)
-    for stopped, beside, is_refused in (
-        ("kafka-controller", [OF_CONTROLLER, launcher], True),
+    """The stopped node would stay down."""
+    launcher = java_lines(812, group=CONTROLLER_CGROUP, status=NO_MATCH)
+    for stop_unit, neighbour_lines, is_refused in (
+        ("kafka-controller", [JVM_IN_CONTROLLER_UNIT, launcher], True),
         ("kafka-controller", [launcher], False),  # another program
-        ("kafka", [OF_CONTROLLER], False),
+        ("kafka", [JVM_IN_CONTROLLER_UNIT], False),
     ):
-        shell = broker_host(query_output(unit_lines(main=5), java_lines(5), *beside))[1]
-        commands = (f"systemctl stop {stopped}", "systemctl start kafka")
-        found = Host(shell, *commands, node=Broker(1, "n1")).preflight(None).process
-        assert found is not None and found.is_for_another_node is is_refused, stopped
-        assert ("its stop command targets pid 900" in found.description) is is_refused
+        _, shell = broker_host(query_output(unit_lines(main=5), java_lines(5), *neighbour_lines))
+        commands = (f"systemctl stop {stop_unit}", "systemctl start kafka")
+        result = Host(shell, *commands, node=Broker(1, "n1")).preflight(jvm=None).process
+        assert result is not None, stop_unit
+        assert result.is_for_another_node is is_refused, stop_unit
+        assert ("its stop command targets pid 900" in result.description) is is_refused
 
 
-def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker() -> None:
-    for stopped, settings, is_refused in (
-        ("kafka-controller", CONTROLLER_101, True),
-        ("kafka-controller", BROKER, False),  # a launcher of the node itself
-        ("kafka", CONTROLLER_101, False),
-    ):
-        beside = java_lines(900, group=CONTROLLER, settings=settings)
-        shell = broker_host(query_output(OF_DOCKER, IN_DOCKER, beside))[1]
-        commands = (f"systemctl stop {stopped}", "systemctl start kafka")
-        found = Host(shell, *commands, node=Broker(1, "n1")).preflight(None).process
-        assert found is not None and found.is_for_another_node is is_refused, (stopped, settings)
-        assert found.presence is (BLIND if is_refused else PRESENT)
-        if is_refused:
-            assert (
-                "pid 900 (/etc/kafka/server.properties) in kafka-controller." in found.description
-            )
-            assert (
-                "targets pid 812 (/etc/kafka/server.properties). Correct --stop-"
-                in found.description
-            )
+@pytest.mark.parametrize(
+    ("stop_unit", "settings", "is_refused"),
+    [
+        ("kafka-controller", CONTROLLER_SETTINGS, True),
+        ("kafka-controller", BROKER_SETTINGS, False),  # a launcher of the node itself
+        ("kafka", CONTROLLER_SETTINGS, False),
+    ],
+)
+def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker(
+    stop_unit: str, settings: list[str], is_refused: bool
+) -> None:
+    neighbour_lines = java_lines(900, group=CONTROLLER_CGROUP, settings=settings)
+    _, shell = broker_host(query_output(DOCKER_UNIT, DOCKER_JVM, neighbour_lines))
+    commands = (f"systemctl stop {stop_unit}", "systemctl start kafka")
+    result = Host(shell, *commands, node=Broker(1, "n1")).preflight(jvm=None).process
+    assert result is not None
+    assert result.is_for_another_node is is_refused
+    assert result.presence is (BLIND if is_refused else PRESENT)
+
+    if is_refused:
+        assert "pid 900 (/etc/kafka/server.properties) in kafka-controller." in result.description
+        assert (
+            "targets pid 812 (/etc/kafka/server.properties). Correct --stop-" in result.description
+        )
 
 
 def test_a_unit_may_run_another_node_if_both_commands_are_for_it() -> None:
-    """Its stop command may stop both nodes, and its start command then starts both."""
+    """The unit's stop command may stop both nodes, and its start command then starts both."""
     output = query_output(
-        RUNNING, java_lines(812, settings=CONTROLLER_101), java_lines(900, group=SESSION)
+        RUNNING_UNIT,
+        java_lines(812, settings=CONTROLLER_SETTINGS),
+        java_lines(900, group=SESSION_CGROUP),
     )
     query = ProcessQuery(unit="kafka", pattern="broker", node_id=1)
-    found = choose(output, query)
-    assert found.presence is PRESENT
-    assert check_node(output, found, query, Broker(1, "n1"), None, "kafka") == found
+    result = choose(output, query)
+
+    assert result.presence is PRESENT
+    assert (
+        check_node(output, result, query, Broker(1, "n1"), jvm=None, stopped_unit="kafka") == result
+    )
 
 
 def test_jsvc_child_jvm_is_not_treated_as_another_node() -> None:
-    shell = broker_host(
+    _, shell = broker_host(
         query_output(unit_lines(main=800), java_lines(800), java_lines(812, parent=800))
-    )[1]
-    shell.responses[query_script("process", 812)] = (0, query_output(java_lines(812)[1:2]))
+    )
+    shell.responses[query_script("process", 812)] = (0, stat_output(pid=812))
     commands = ("systemctl stop kafka", "systemctl start kafka")
-    ready = Host(shell, *commands, node=Broker(1, "n1")).preflight(Jvm(0, 2_000_000, 812))
-    assert ready.is_process_visible and ready.process is not None
-    assert ready.process.presence is PRESENT
+    readiness = Host(shell, *commands, node=Broker(1, "n1")).preflight(
+        Jvm(start_ms=0, uptime_ms=2_000_000, pid=812)
+    )
+
+    assert readiness.is_process_visible
+    assert readiness.process is not None
+    assert readiness.process.presence is PRESENT
 
 
 def test_neighbour_ids_and_shutdown_state_are_detected() -> None:
-    own = java_lines(812, settings=BROKER, stopping="yes")
-    second, third = A_CONTROLLER, java_lines(901, settings=["node.id=102"], stopping="yes")
-    for others, ids, is_stopping in (([second], {101}, False), ([second, third], {101, 102}, True)):
-        found = choose(query_output(own, *others), ProcessQuery(node_id=1))
-        assert (found.neighbour_ids, found.is_neighbour_stopping) == (ids, is_stopping)
+    broker = java_lines(812, settings=BROKER_SETTINGS, stopping="yes")
+    running_node = CONTROLLER_JVM
+    stopping_node = java_lines(901, settings=["node.id=102"], stopping="yes")
 
-
-def test_start_command_for_a_leftover_unit_is_refused_with_any_metrics() -> None:
-    """It would start the wrong unit, or none."""
-    jvm = Jvm(0, 2_000_000, 812)
-    for stopped, group, of_unit, is_refused in (
-        ("kafka-controller", CONTROLLER, INACTIVE, True),
-        ("kafka-controller", CONTROLLER, FORGOTTEN, True),
-        ("kafka-controller", CONTROLLER, NOT_FOUND, False),  # an init script may start it
-        ("kafka", CONTROLLER, INACTIVE, False),  # by way of a supervisor, or rc-local
-        ("docker", DOCKER, INACTIVE, False),  # the unit may start its container
-        ("kafka", SESSION, INACTIVE, False),  # by hand
-        ("kafka-controller", CONTROLLER, java_lines(900), False),  # which of them is not known
-        (
-            "kafka-controller",
-            CONTROLLER,
-            unit_lines(main=0, sub="exited"),
-            False,
-        ),  # it may start it
+    for neighbours, ids, is_stopping in (
+        ([running_node], {101}, False),
+        ([running_node, stopping_node], {101, 102}, True),
     ):
-        commands = (f"systemctl stop {stopped}", "systemctl start kafka")
-        shell = broker_host(query_output(of_unit, java_lines(812, group=group)))[1]
-        shell.responses[query_script("process", 812)] = (0, query_output(java_lines(812)[1:2]))
-        found = Host(shell, *commands, node=Broker(1, "n1", port=9092)).preflight(jvm).process
-        assert found is not None and found.is_for_another_node is is_refused, (group, of_unit)
-        told = "kafka.service (inactive/dead), which has no processes" in found.description
-        assert (told and "in kafka-controller.service" in found.description) is is_refused
+        result = choose(query_output(broker, *neighbours), ProcessQuery(node_id=1))
+        assert result.neighbour_ids == ids
+        assert result.is_neighbour_stopping == is_stopping
+
+
+@pytest.mark.parametrize(
+    ("stop_unit", "group", "start_unit", "is_refused"),
+    [
+        ("kafka-controller", CONTROLLER_CGROUP, INACTIVE_UNIT, True),
+        ("kafka-controller", CONTROLLER_CGROUP, UNLOADED_UNIT, True),
+        ("kafka-controller", CONTROLLER_CGROUP, MISSING_UNIT, False),  # an init script may start it
+        ("kafka", CONTROLLER_CGROUP, INACTIVE_UNIT, False),  # started by a supervisor or rc-local
+        ("docker", DOCKER_CGROUP, INACTIVE_UNIT, False),  # the unit may start its container
+        ("kafka", SESSION_CGROUP, INACTIVE_UNIT, False),  # started manually
+        ("kafka-controller", CONTROLLER_CGROUP, java_lines(900), False),  # two candidates
+        # An active unit without processes may have started the node.
+        ("kafka-controller", CONTROLLER_CGROUP, unit_lines(main=0, sub="exited"), False),
+    ],
+)
+def test_start_command_for_a_leftover_unit_is_refused_with_any_metrics(
+    stop_unit: str, group: str, start_unit: list[str], is_refused: bool
+) -> None:
+    """The command would start the wrong unit, or none."""
+    jvm = Jvm(start_ms=0, uptime_ms=2_000_000, pid=812)
+    commands = (f"systemctl stop {stop_unit}", "systemctl start kafka")
+    _, shell = broker_host(query_output(start_unit, java_lines(812, group=group)))
+    shell.responses[query_script("process", 812)] = (0, stat_output(pid=812))
+    result = Host(shell, *commands, node=Broker(1, "n1", port=9092)).preflight(jvm).process
+    assert result is not None
+    assert result.is_for_another_node is is_refused
+
+    names_empty_unit = "kafka.service (inactive/dead), which has no processes" in result.description
+    names_actual_unit = "in kafka-controller.service" in result.description
+    assert (names_empty_unit and names_actual_unit) is is_refused
 
 
 def test_process_of_the_stop_unit_is_not_assumed_to_be_the_node() -> None:
-    shell = broker_host(query_output(INACTIVE, OF_CONTROLLER))[1]
-    shell.responses[query_script("process", 812)] = (0, query_output(KAFKA[1:2]))
+    _, shell = broker_host(query_output(INACTIVE_UNIT, JVM_IN_CONTROLLER_UNIT))
+    shell.responses[query_script("process", 812)] = (0, stat_output(pid=812))
     commands = ("systemctl stop kafka-controller", "systemctl start kafka")
-    for jvm in (None, Jvm(0, 2_000_000, 812)):
-        found = Host(shell, *commands, node=Broker(1, "n1")).preflight(jvm).process
-        assert found is not None and "its process is pid 900" not in found.description, jvm
+
+    for jvm in (None, Jvm(start_ms=0, uptime_ms=2_000_000, pid=812)):
+        result = Host(shell, *commands, node=Broker(1, "n1")).preflight(jvm).process
+        assert result is not None, jvm
+        assert "its process is pid 900" not in result.description, jvm
 
 
-def test_restart_command_is_repeated_only_if_the_process_is_visible() -> None:
-    """A hidden one may be recovering its logs, and would begin again."""
-    for start, output, may_repeat in (
-        ("systemctl restart kafka", query_output(RUNNING, KAFKA), True),
+@pytest.mark.parametrize(
+    ("start", "output", "may_repeat"),
+    [
+        ("systemctl restart kafka", query_output(RUNNING_UNIT, KAFKA_JVM), True),
         ("docker restart kafka", query_output(sees=False), False),
         ("docker start kafka", query_output(sees=False), True),
-    ):
-        host, _ = broker_host(output, start)
-        host.preflight(None)
-        assert host.may_repeat_start is may_repeat, start
+    ],
+)
+def test_restart_command_is_repeated_only_if_the_process_is_visible(
+    start: str, output: str, may_repeat: bool
+) -> None:
+    """A hidden process may be recovering its logs, and a second restart would interrupt that."""
+    host, _ = broker_host(output, start)
+    host.preflight(jvm=None)
+    assert host.may_repeat_start is may_repeat
 
 
 def test_process_that_exited_since_the_preflight_is_detected() -> None:
-    host, shell = broker_host(query_output(KAFKA, java_lines(900)), "start-kafka.sh")
-    host.preflight(None)
+    host, shell = broker_host(query_output(KAFKA_JVM, java_lines(900)), "start-kafka.sh")
+    host.preflight(jvm=None)
     assert not host.has_fewer_lookalikes()
-    answers, shell.responses = shell.responses, {}
-    host.count_lookalikes()  # a host that does not answer shows nothing
-    assert not host.has_fewer_lookalikes() and host.machine == (BOOT_ID, "")
-    shell.responses = dict.fromkeys(answers, (0, query_output(KAFKA)))
+
+    responses = shell.responses
+    shell.responses = {}
+    host.count_lookalikes()  # a failed query does not change the count
+    assert not host.has_fewer_lookalikes()
+    assert host.machine == (BOOT_ID, "")
+
+    shell.responses = dict.fromkeys(responses, (0, query_output(KAFKA_JVM)))
     assert host.has_fewer_lookalikes()
+
     host.count_lookalikes()
     assert not host.has_fewer_lookalikes()
-    shell.responses = dict.fromkeys(answers, (0, query_output()))
+
+    shell.responses = dict.fromkeys(responses, (0, query_output()))
     assert host.has_fewer_lookalikes()
+
     shell.responses = {}
     assert host.count_loaded_logs() == LoadedLogs()
-    host, shell = broker_host(query_output(RUNNING, KAFKA, OF_CONTROLLER))
-    host.preflight(None)
-    for now, has_fewer in (((RUNNING, KAFKA), True), ((INACTIVE, OF_CONTROLLER), False)):
-        shell.responses = dict.fromkeys(shell.responses, (0, query_output(*now)))
-        assert host.has_fewer_lookalikes() is has_fewer  # its own process does not count
+
+
+def test_only_the_exit_of_a_neighbour_reduces_the_lookalikes() -> None:
+    host, shell = broker_host(query_output(RUNNING_UNIT, KAFKA_JVM, JVM_IN_CONTROLLER_UNIT))
+    host.preflight(jvm=None)
+    for output_parts, has_fewer in (
+        ((RUNNING_UNIT, KAFKA_JVM), True),
+        ((INACTIVE_UNIT, JVM_IN_CONTROLLER_UNIT), False),
+    ):
+        shell.responses = dict.fromkeys(shell.responses, (0, query_output(*output_parts)))
+        assert host.has_fewer_lookalikes() is has_fewer
+
     shell.responses = {}
     assert "empty response" in host.last_change_of_start_files().problem
 
 
 def test_single_node_host_is_not_queried_for_neighbours() -> None:
-    host, shell = broker_host(query_output(RUNNING, KAFKA))
-    host.preflight(None)
+    host, shell = broker_host(query_output(RUNNING_UNIT, KAFKA_JVM))
+    host.preflight(jvm=None)
     shell.queries.clear()
-    shell.responses = dict.fromkeys(
-        shell.responses, (0, query_output(unit_lines()))
-    )  # its own has just exited
+    output_after_exit = query_output(unit_lines())
+    shell.responses = dict.fromkeys(shell.responses, (0, output_after_exit))
     host.count_lookalikes()
-    assert not host.has_fewer_lookalikes() and shell.queries == []
+
+    assert not host.has_fewer_lookalikes()
+    assert shell.queries == []
 
 
 def test_process_search_includes_the_owner_after_the_preflight() -> None:
-    host, shell = broker_host(query_output(RUNNING, KAFKA))
+    host, shell = broker_host(query_output(RUNNING_UNIT, KAFKA_JVM))
     shell.responses[query_script("settings", 812)] = (0, "owner 1000 1000 4\nend")
-    host.preflight(None)
+    host.preflight(jvm=None)
     host.find_process()
+
     assert shell.queries[-1] == query_script("search", "kafka", DEFAULT_PATTERN, "1000 1000 4")
 
 
 def test_known_process_is_observed_by_its_identity() -> None:
-    host, shell = broker_host(query_output(unit_lines(), KAFKA[1:2]))
-    assert host.observe_process(FOUND).is_present and host.observe_process(HIDDEN).is_present
+    stat_line = KAFKA_JVM[1]
+    host, shell = broker_host(query_output(unit_lines(), [stat_line]))
+    assert host.observe_process(VISIBLE_JVM).is_present
+    assert host.observe_process(HIDDEN_JVM).is_present
     assert shell.queries == [query_script("process", 812), query_script("unit", "kafka")]
-    shell.refuses = True  # then nothing is known of it
+
+    shell.refuses = True
     assert host.find_process() == HostProcess(UNKNOWN, description="ssh n1: Connection refused")
-    for jvm in (FOUND, HIDDEN, Jvm(0, 0)):
+
+    for jvm in (VISIBLE_JVM, HIDDEN_JVM, Jvm(start_ms=0, uptime_ms=0)):
         assert host.observe_process(jvm).presence is UNKNOWN
 
 
-SHOWN = """\
+SYSTEMCTL_OUTPUT = """\
 MainPID={pid}
 NRestarts=0
 ExecStart={{ path=/opt/java ; argv[]=/opt/java -Dpassword=hunter2 ; ignore_errors=no }}
@@ -659,21 +884,28 @@ InvocationID=
 TimeoutStopUSec=1min 30s"""
 
 
-@pytest.mark.parametrize("question_of_it", [("unit", "kafka"), ("search", "kafka", "no.Kafka")])
+@pytest.mark.parametrize("query", [("unit", "kafka"), ("search", "kafka", "no.Kafka")])
 def test_unit_properties_are_read_without_command_arguments(
-    question_of_it: tuple[str, ...], tmp_path: Path
+    query: tuple[str, ...], tmp_path: Path
 ) -> None:
     program = tmp_path / "systemctl"
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as main:
-        program.write_text(f"#!/bin/sh\ncat <<'END'\n{SHOWN.format(pid=main.pid)}\nEND\n")
+        program.write_text(
+            f"#!/bin/sh\ncat <<'END'\n{SYSTEMCTL_OUTPUT.format(pid=main.pid)}\nEND\n"
+        )
         program.chmod(0o755)
-        output = run_query("sh", *question_of_it, path=str(tmp_path))
+        output = run_query("sh", *query, path=str(tmp_path))
         main.kill()
-    said = facts(output)
-    assert said is not None and said.unit is not None and "hunter2" not in output
-    assert (said.unit.main_pid, said.main_name) == (main.pid, "cat")
-    assert (said.unit.program, said.unit.stop_timeout_s) == ("/opt/java", 90.0)
-    assert said.unit.control_group.endswith("/system-kafka\\x2da.slice/kafka@a=b.service")
+    host_facts = facts(output)
+
+    assert host_facts is not None
+    assert host_facts.unit is not None
+    assert "hunter2" not in output
+    assert host_facts.unit.main_pid == main.pid
+    assert host_facts.main_name == "cat"
+    assert host_facts.unit.program == "/opt/java"
+    assert host_facts.unit.stop_timeout_s == 90.0
+    assert host_facts.unit.control_group.endswith("/system-kafka\\x2da.slice/kafka@a=b.service")
 
 
 def test_version_comes_from_the_libs_directory_until_it_changes(tmp_path: Path) -> None:
@@ -682,16 +914,20 @@ def test_version_comes_from_the_libs_directory_until_it_changes(tmp_path: Path) 
     (libs / "kafka_2.13-8.1.0-ccs.jar").touch()
     line = f"java -cp /opt/x.jar:{libs}/* kafka.Kafka"
     script = f'{SCRIPT}\nsay_version /proc/0 \'{line}\'\ninstalled "$owner" "$folder"\n'
-    told = run_in_shell("sh", "sh -s", script).splitlines()
-    since = int(libs.stat().st_ctime)
-    assert told == [f"version 8.1.0 {since}", "version 8.1.0"]
+    output_lines = run_in_shell("sh", "sh -s", script).splitlines()
+    changed_at = int(libs.stat().st_ctime)
+    assert output_lines == [f"version 8.1.0 {changed_at}", "version 8.1.0"]
+
     for changed_s, version in ((1, "8.1.0"), (2**40, "")):
-        found = choose(query_output(unit_lines(), [*KAFKA, f"version 8.1.0 {changed_s}"]), UNIT)
-        assert found.presence is PRESENT and found.version == version
+        result = choose(
+            query_output(unit_lines(), [*KAFKA_JVM, f"version 8.1.0 {changed_s}"]), BY_UNIT
+        )
+        assert result.presence is PRESENT
+        assert result.version == version
 
 
-# a process with a thread of a name that is given
-THREADED = """
+# This program starts a thread, and names it after its first argument.
+NAMED_THREAD_PROGRAM = """
     import pathlib, sys, threading, time
     def work():
         task = f"/proc/self/task/{threading.get_native_id()}/comm"
@@ -706,46 +942,65 @@ THREADED = """
 class Node(NamedTuple):
     """A process that is named java: its class, and the properties file on its command line."""
 
-    name: str
+    main_class: str
     file: Path
     process: "subprocess.Popen[bytes]"
 
 
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[Node]:
-    program, file = tmp_path / "java", tmp_path / "x.properties"
+    program = tmp_path / "java"
+    file = tmp_path / "x.properties"
     shutil.copy("/bin/sh", program)
-    name = f"my.Kafka{os.getpid()}"
-    # read waits in the process itself, so that its name stays
+    main_class = f"my.Kafka{os.getpid()}"
+    # `read` is a builtin, so the shell does not exec another program and keeps the name `java`.
     jars = "/opt/libs/x.jar:" * 600 + "/opt/libs/kafka_2.13-4.1.1.jar"
-    words = [str(program), "-c", "read x", "-cp", jars, name, str(file), "--override", "node.id=7"]
-    with subprocess.Popen(words, stdin=subprocess.PIPE) as process:
-        yield Node(name, file, process)
+    command = [
+        str(program),
+        "-c",
+        "read x",
+        "-cp",
+        jars,
+        main_class,
+        str(file),
+        "--override",
+        "node.id=7",
+    ]
+    with subprocess.Popen(command, stdin=subprocess.PIPE) as process:
+        yield Node(main_class, file, process)
         process.kill()
 
 
 @pytest.mark.parametrize("shell", SHELLS)
 def test_every_shell_finds_a_real_java_behind_a_long_class_path(shell: str, node: Node) -> None:
-    name, file, process = node
-    began = time.time()
-    wanted = ProcessQuery(
-        unit="kafka", pattern=f"[m]y\\.(Kafka)'?\"?{name.removeprefix('my.Kafka')}!?"
+    main_class, file, process = node
+    started_at = time.time()
+    # The pattern contains characters that need quoting in the various shells.
+    query = ProcessQuery(
+        unit="kafka", pattern=f"[m]y\\.(Kafka)'?\"?{main_class.removeprefix('my.Kafka')}!?"
     )
-    found = choose(run_query(shell, "search", wanted.unit, wanted.regex), wanted)
-    jvm = found.jvm
-    assert jvm is not None and jvm.pid == process.pid and str(file) in found.description
-    assert jvm.uptime_ms < 30_000 and abs(jvm.start_ms / 1000 - began) < 5
+    result = choose(run_query(shell, "search", query.unit, query.regex), query)
+    jvm = result.jvm
+    assert jvm is not None
+    assert jvm.pid == process.pid
+    assert str(file) in result.description
+    assert jvm.uptime_ms < 30_000
+    assert abs(jvm.start_ms / 1000 - started_at) < 5
+
     boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    assert found.machine == (boot, os.readlink("/proc/self/ns/pid"))
-    assert (found.version, found.libs) == ("4.1.1", "/opt/libs")
+    assert result.machine == (boot, os.readlink("/proc/self/ns/pid"))
+    assert result.version == "4.1.1"
+    assert result.libs == "/opt/libs"
     assert observe(run_query(shell, "process", process.pid), jvm).is_present
+
     process.kill()
     deadline = time.monotonic() + 10
     while not observe(run_query(shell, "process", process.pid), jvm).is_absent:
-        # a zombie, until we look after it: it is not there
+        # The killed process stays a zombie until it is reaped, and a zombie is treated as absent.
         assert time.monotonic() < deadline
+
     process.send_signal(signal.SIGKILL)
-    assert choose(run_query(shell, "search", "", wanted.regex), wanted).presence is ABSENT
+    assert choose(run_query(shell, "search", "", query.regex), query).presence is ABSENT
 
 
 HANDLER = "(org.apache.kafka.common.utils.LoggingSignalHandler)"
@@ -755,43 +1010,54 @@ TERMINATING = f"[1] INFO Terminating process due to signal SIGTERM {HANDLER}"
 
 @pytest.mark.parametrize("shell", SHELLS)
 @pytest.mark.parametrize(
-    ("thread", "is_stopping"),
+    ("thread_or_log", "is_stopping"),
     [
         ("SIGTERM handler", True),
         ("SIGHUP handler", True),
         ("kafka-shutdown-", True),
         ("Signal Dispatch", False),
         ("kafka-request-h", None),
-        # an old Java 8 calls all threads java, and its log tells
+        # Early Java 8 names every thread `java`, so these cases are lines of the log instead.
         (TERMINATING, True),
         (f"{TERMINATING}\n{REGISTERED}", None),
     ],
 )
 def test_controlled_shutdown_is_detected_in_every_shell(
-    shell: str, thread: str, is_stopping: bool | None, tmp_path: Path
+    shell: str, thread_or_log: str, is_stopping: bool | None, tmp_path: Path
 ) -> None:
-    name = f"my.Kafka{os.getpid()}"
+    main_class = f"my.Kafka{os.getpid()}"
     program = tmp_path / "java"
     shutil.copy(os.path.realpath(sys.executable), program)
-    words = [str(program), "-c", textwrap.dedent(THREADED), thread, name]
-    if "INFO" in thread:
-        words[3:4] = ["java", f"-Dkafka.logs.dir={tmp_path}"]
-        (tmp_path / "server.log").write_text(f"{REGISTERED}\n{thread}\n[1] INFO more (kafka)\n")
+    arguments = [thread_or_log]
+    is_log_line = "INFO" in thread_or_log
+    if is_log_line:
+        arguments = ["java", f"-Dkafka.logs.dir={tmp_path}"]
+        (tmp_path / "server.log").write_text(
+            f"{REGISTERED}\n{thread_or_log}\n[1] INFO more (kafka)\n"
+        )
+    command = [str(program), "-c", textwrap.dedent(NAMED_THREAD_PROGRAM), *arguments, main_class]
     environment = {**os.environ, "PYTHONHOME": sys.base_prefix}
-    with subprocess.Popen(words, stdout=subprocess.PIPE, env=environment) as process:
-        assert process.stdout is not None and process.stdout.readline()
+
+    with subprocess.Popen(command, stdout=subprocess.PIPE, env=environment) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline()
         try:
-            found = choose(run_query(shell, "search", "", name), ProcessQuery(pattern=name))
+            result = choose(
+                run_query(shell, "search", "", main_class), ProcessQuery(pattern=main_class)
+            )
         finally:
             process.kill()
-    assert found.presence is PRESENT and found.is_stopping is is_stopping
+    assert result.presence is PRESENT
+    assert result.is_stopping is is_stopping
 
 
 def test_search_reads_only_part_of_a_large_properties_file(node: Node) -> None:
-    """Of each answer, only the last 64 KiB are kept."""
+    """Only the last 64 KiB of a response are kept."""
     node.file.write_text("node.id=4\n" * 20_000 + f"log.dirs={'/x' * 20_000}\n")
-    output = run_query("sh", "search", "", node.name)
-    assert f"file {node.file}" in output and len(output) < 32 * 1024
+    output = run_query("sh", "search", "", node.main_class)
+
+    assert f"file {node.file}" in output
+    assert len(output) < 32 * 1024
     assert f"file {node.file}" not in run_query("sh", "search", "", "another[.]Program")
 
 
@@ -799,69 +1065,83 @@ def test_search_reads_only_part_of_a_large_properties_file(node: Node) -> None:
 def test_read_on_a_hung_mount_times_out_and_skips_other_files(
     node: Node, shell: str, tmp_path: Path
 ) -> None:
-    name, file, _ = node
+    main_class, file, _ = node
     file.write_text("process.roles=broker\n")
-    tried, head, timeout = (tmp_path / name for name in ("tried", "head", "timeout"))
-    real = shutil.which("head")
-    head.write_text(f'#!/bin/sh\n[ $# = 3 ] || exec {real} "$@"\necho >> {tried}\nexec sleep 600\n')
+    # The fake `head` records each attempt to read a file, and hangs. `timeout` allows it 0.1 s.
+    attempt_log = tmp_path / "tried"
+    head = tmp_path / "head"
+    timeout = tmp_path / "timeout"
+    real_head = shutil.which("head")
+    head.write_text(
+        f'#!/bin/sh\n[ $# = 3 ] || exec {real_head} "$@"\necho >> {attempt_log}\nexec sleep 600\n'
+    )
     timeout.write_text(f'#!/bin/sh\nshift 3\nexec {shutil.which("timeout")} -s KILL 0.1 "$@"\n')
     head.chmod(0o755)
     timeout.chmod(0o755)
-    program = [str(tmp_path / "java"), "-c", "read x", name, str(file)]
-    with subprocess.Popen(program, stdin=subprocess.PIPE) as second:
+    program = [str(tmp_path / "java"), "-c", "read x", main_class, str(file)]
+    with subprocess.Popen(program, stdin=subprocess.PIPE) as second_node:
         try:
-            output = run_query(shell, "search", "", name, path=str(tmp_path))
+            output = run_query(shell, "search", "", main_class, path=str(tmp_path))
         finally:
-            second.kill()
-    said = facts(output)
-    assert said is not None and tried.read_text() == "\n"
-    ours = [one.settings for one in said.processes if one.matches]
-    assert sorted(one.node_id or 0 for one in ours) == [0, 7]
-    assert [one.is_broker for one in ours] == [None, None]
+            second_node.kill()
+    host_facts = facts(output)
+    assert host_facts is not None
+    assert attempt_log.read_text() == "\n"
+
+    all_settings = [process.settings for process in host_facts.processes if process.matches]
+    # Neither file was read. ID 7 comes from an --override on the command line.
+    assert sorted(settings.node_id or 0 for settings in all_settings) == [0, 7]
+    assert [settings.is_broker for settings in all_settings] == [None, None]
 
 
 @pytest.mark.parametrize("shell", SHELLS)
 def test_non_java_program_with_matching_arguments_is_ignored(shell: str) -> None:
-    name = f"our.Kafka{os.getpid()}"
-    with subprocess.Popen(["tail", "-f", "/dev/null", f"--pid={os.getpid()}", "--", name]) as tail:
+    main_class = f"our.Kafka{os.getpid()}"
+    with subprocess.Popen(
+        ["tail", "-f", "/dev/null", f"--pid={os.getpid()}", "--", main_class]
+    ) as tail:
         try:
-            found = choose(run_query(shell, "search", "", name), ProcessQuery(pattern=name))
+            result = choose(
+                run_query(shell, "search", "", main_class), ProcessQuery(pattern=main_class)
+            )
         finally:
             tail.kill()
-    assert found.presence is ABSENT
+    assert result.presence is ABSENT
 
 
 def test_stop_of_every_node_on_a_shared_host_gets_a_warning(tmp_path: Path) -> None:
-    """Kafka's own script ends every Kafka process then."""
-    own, wrapper, systemctl = (
-        "/opt/kafka/bin/kafka-server-stop.sh",
-        tmp_path / "w",
-        tmp_path / "systemctl",
-    )
-    wrapper.write_text(f"#!/bin/sh\nexec {own}\n")
-    by_unit = "systemctl stop kafka"
-    for stop, command, is_told in (
-        (by_unit, own, True),
-        (by_unit, f"{own} --node-id=1", False),
-        (by_unit, f"{own} --process-role=broker", False),
-        (by_unit, f"{wrapper} stop", True),  # such as an init script
-        (by_unit, "/bin/kill -s TERM $MAINPID", False),
-        (own, "", True),
-        (f"docker exec kafka {own}", "", False),  # it sees those of its container
+    """Without a filter option, kafka-server-stop.sh stops every Kafka process on the host."""
+    stop_script = "/opt/kafka/bin/kafka-server-stop.sh"
+    wrapper = tmp_path / "w"
+    systemctl = tmp_path / "systemctl"
+    wrapper.write_text(f"#!/bin/sh\nexec {stop_script}\n")
+    unit_stop = "systemctl stop kafka"
+
+    for stop, exec_stop_command, stops_all in (
+        (unit_stop, stop_script, True),
+        (unit_stop, f"{stop_script} --node-id=1", False),
+        (unit_stop, f"{stop_script} --process-role=broker", False),
+        (unit_stop, f"{wrapper} stop", True),  # such as an init script
+        (unit_stop, "/bin/kill -s TERM $MAINPID", False),
+        (stop_script, "", True),
+        (f"docker exec kafka {stop_script}", "", False),  # limited to the container
     ):
-        exec_stop = (
-            f"ExecStop={{ path={command.partition(' ')[0]} ; argv[]={command} ; ignore_errors=no }}"
-        )
+        path = exec_stop_command.partition(" ")[0]
+        exec_stop = f"ExecStop={{ path={path} ; argv[]={exec_stop_command} ; ignore_errors=no }}"
         systemctl.write_text(f"#!/bin/sh\ncat << 'END'\nId=kafka.service\n{exec_stop}\nEND\n")
         systemctl.chmod(0o755)
-        said = run_query("sh", "unit", "kafka", path=str(tmp_path))
+        unit_output = run_query("sh", "unit", "kafka", path=str(tmp_path))
         for pids in ((812,), (812, 900)):
             search = query_output(*map(java_lines, pids))
-            shell = FakeShell({query_script("unit", "kafka"): (0, said)})
+            shell = FakeShell({query_script("unit", "kafka"): (0, unit_output)})
             shell.responses[query_script("search", "", DEFAULT_PATTERN)] = (0, search)
-            warnings = Host(shell, stop, "/opt/start.sh").preflight(None).warnings
-            codes = ["stop-ends-every-node"] * (is_told and len(pids) > 1)
-            assert [one.code for one in warnings] == codes, (stop, command, pids)
+            warnings = Host(shell, stop, "/opt/start.sh").preflight(jvm=None).warnings
+            expected_codes = ["stop-ends-every-node"] if stops_all and len(pids) > 1 else []
+            assert [warning.code for warning in warnings] == expected_codes, (
+                stop,
+                exec_stop_command,
+                pids,
+            )
 
 
 def test_supervisor_kill_timeout_is_known() -> None:

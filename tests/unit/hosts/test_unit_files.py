@@ -10,7 +10,7 @@ from kafka_rolling_restart.hosts.facts import parse, query_script
 from kafka_rolling_restart.hosts.unit import is_outdated
 from tests.support.local.query_script import run_in_shell
 
-SYSTEMCTL = """\
+FAKE_SYSTEMCTL = """\
 #!/bin/sh
 case $* in
     *init.scope) echo NeedDaemonReload={is_global} ;;
@@ -23,15 +23,16 @@ esac
 """
 
 
-def write(file: Path, text: str = "[Service]\n") -> None:
+def write_file(file: Path, text: str = "[Service]\n") -> None:
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(text)
 
 
 @pytest.mark.parametrize(
-    ("is_global", "change", "file", "expected"),
+    ("global_reload_flag", "change", "file", "should_be_outdated"),
     [
-        ("no", "", "", True),  # systemd is right about this unit
+        # systemd's NeedDaemonReload is reliable only if it is not set for all units.
+        ("no", "", "", True),
         ("yes", "", "", False),
         ("yes", "write", "lib/other.service", False),
         ("yes", "write", "lib/kafka.service", True),
@@ -42,21 +43,24 @@ def write(file: Path, text: str = "[Service]\n") -> None:
     ],
 )
 def test_only_its_own_files_make_a_unit_outdated(
-    tmp_path: Path, is_global: str, change: str, file: str, expected: bool
+    tmp_path: Path, global_reload_flag: str, change: str, file: str, should_be_outdated: bool
 ) -> None:
-    write(tmp_path / "systemctl", SYSTEMCTL.format(is_global=is_global, root=tmp_path))
+    write_file(
+        tmp_path / "systemctl", FAKE_SYSTEMCTL.format(is_global=global_reload_flag, root=tmp_path)
+    )
     (tmp_path / "systemctl").chmod(0o755)
     for name in ("lib/kafka.service", "etc/kafka.service.d/heap.conf", "run/systemd-units-load"):
-        write(tmp_path / name)
-    time.sleep(0.02)  # the times of files advance in ticks
+        write_file(tmp_path / name)
+    time.sleep(0.02)  # file timestamps have a coarse resolution
     if change == "remove":
         (tmp_path / file).unlink()
     elif change:
-        write(tmp_path / file)
+        write_file(tmp_path / file)
     if change == "unpack":  # a package gives a file the time at which it was built
         os.utime(tmp_path / file, (0, 0))
     script = query_script("unit", "kafka").replace("/run/systemd/", f"{tmp_path}/run/")
     script = script.replace("/etc/systemd/system", f"{tmp_path}/etc")
     script = script.replace("/usr/lib/systemd/system", f"{tmp_path}/lib")
     output = run_in_shell("/bin/sh", "sh -s", script, path=str(tmp_path))
-    assert is_outdated(dict(parse(output))) is expected
+
+    assert is_outdated(dict(parse(output))) is should_be_outdated

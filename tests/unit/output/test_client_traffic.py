@@ -25,10 +25,12 @@ from tests.support.samples.progress import DONE, WAITING
 from tests.support.samples.run import RUN
 from tests.support.worlds.single_restart import SingleRestartWorld
 
-RESUMED, STALLED, NOT_SEEN = ClientTraffic.RESUMED, ClientTraffic.STALLED, ClientTraffic.NOT_SEEN
+RESUMED = ClientTraffic.RESUMED
+STALLED = ClientTraffic.STALLED
+NOT_SEEN = ClientTraffic.NOT_SEEN
 
 
-def progress_with(*traffic: ClientTraffic | None) -> Progress:
+def progress_with_traffic(*traffic: ClientTraffic | None) -> Progress:
     records = tuple(
         replace(DONE, broker=Broker(broker_id, f"kafka{broker_id}"), client_traffic=value)
         for broker_id, value in enumerate(traffic, 1)
@@ -47,65 +49,80 @@ def clients_column(progress: Progress) -> list[str]:
 
 
 def test_live_view_lists_stalled_brokers_first() -> None:
-    assert client_lines(progress_with(RESUMED, RESUMED, NOT_SEEN, STALLED, None)) == [
+    assert client_lines(progress_with_traffic(RESUMED, RESUMED, NOT_SEEN, STALLED, None)) == [
         "client traffic stalled on broker 4; not seen on broker 3; resumed on brokers 1, 2"
     ]
 
 
 def test_broker_with_stalled_clients_is_marked_as_a_problem() -> None:
-    records = progress_with(RESUMED, NOT_SEEN, STALLED).records
+    records = progress_with_traffic(RESUMED, NOT_SEEN, STALLED).records
     assert [mark_of(record) for record in records] == [RESTARTED, RESTARTED, PROBLEM]
     assert result_table(records).marks == (RESTARTED, RESTARTED, PROBLEM)
 
 
 def test_shortened_table_counts_hidden_brokers_and_never_hides_a_stall() -> None:
-    progress = progress_with(*[RESUMED, NOT_SEEN] * 10, STALLED, *[RESUMED] * 20)
+    before_stall = [RESUMED, NOT_SEEN] * 10
+    after_stall = [RESUMED] * 20
+    progress = progress_with_traffic(*before_stall, STALLED, *after_stall)
     column = clients_column(progress)
+
     assert len(column) == 17
-    assert (column[5], column[8], column[14]) == ("7 not seen, 6 resumed", "stalled", "13 resumed")
+    assert column[5] == "7 not seen, 6 resumed"
+    assert column[8] == "stalled"
+    assert column[14] == "13 resumed"
 
 
 @pytest.mark.parametrize("traffic", ClientTraffic)
 def test_every_report_shows_the_traffic(traffic: ClientTraffic) -> None:
-    progress = progress_with(traffic)
-    report = parse_report(json.dumps(document(RUN, progress, None)))
+    progress = progress_with_traffic(traffic)
+    report = parse_report(json.dumps(document(RUN, progress, outcome=None)))
     assert report["brokers"][0]["client_traffic"] == traffic.value
     assert clients_column(progress) == [traffic.value]
     assert f"client traffic {traffic.value}" in str(progress.records[0])
-    scene = ScriptedRun(1)
-    scene.roll()
-    scene.mark([1], client_traffic=traffic)
-    assert "clients" in text_of(scene.page)
-    assert f">{traffic.value}</td>" in scene.page
+
+    run = ScriptedRun(brokers=1)
+    run.roll()
+    run.mark(ids=[1], client_traffic=traffic)
+    assert "clients" in text_of(run.page)
+    assert f">{traffic.value}</td>" in run.page
 
 
 def test_nothing_is_shown_without_the_option() -> None:
-    progress = progress_with(None)
+    progress = progress_with_traffic(None)
     assert client_lines(progress) == []
     assert clients_column(progress) == [""]  # an empty column is not drawn
     assert "client" not in str(progress.records[0])
-    assert document(RUN, progress, None)["brokers"][0]["client_traffic"] is None
-    scene = ScriptedRun(1)
-    scene.roll()
-    assert "clients" not in text_of(scene.page)
+    assert document(RUN, progress, outcome=None)["brokers"][0]["client_traffic"] is None
+
+    run = ScriptedRun(brokers=1)
+    run.roll()
+    assert "clients" not in text_of(run.page)
 
 
-class LockedOut(ClientWatch):
+class StalledClientWatch(ClientWatch):
     """Clients that have not come back to broker 1."""
 
     def read_if_due(self, *_arguments: object) -> None:
-        self.holds = {1: Stall(1, ("orders",), since=self._clock.now())}
+        self.holds = {1: Stall(broker_id=1, topics=("orders",), since=self._clock.now())}
 
 
 def test_stall_is_notified_while_the_roll_is_held() -> None:
     roll = SingleRestartWorld().make_roll()
     roll.hosts = {1: SimpleNamespace(stop_by_hand="service kafka stop")}
     events: SimpleQueue[bytes] = SimpleQueue()
-    notifier = Notifier(RUN, no_warning, lambda event: events.put(event) or "", roll.clock.now)
+
+    def record_event(event: bytes) -> str:
+        events.put(event)
+        return ""
+
+    notifier = Notifier(RUN, no_warning, record_event, roll.clock.now)
     roll.report.subscribers.append(notifier)
     roll.report.progress(WAITING)
-    checks = ClientChecks(roll, LockedOut(reader=None, clock=roll.clock, interval_s=10))
+    checks = ClientChecks(roll, StalledClientWatch(reader=None, clock=roll.clock, interval_s=10))
     checks.judge(Verdict(Health.HEALTHY), completes_streak=False)
-    begin, trouble = (json.loads(events.get(timeout=10)) for _ in range(2))
-    assert (begin["event"], trouble["event"]) == ("begin", "trouble")
-    assert [warning["code"] for warning in trouble["warnings"]] == ["clients-stalled"]
+
+    begin_event = json.loads(events.get(timeout=10))
+    trouble_event = json.loads(events.get(timeout=10))
+    assert begin_event["event"] == "begin"
+    assert trouble_event["event"] == "trouble"
+    assert [warning["code"] for warning in trouble_event["warnings"]] == ["clients-stalled"]

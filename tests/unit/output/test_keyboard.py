@@ -1,5 +1,4 @@
-"""Keys at a real terminal, in a real shell with job control: what is pressed is heard, and the
-terminal is always given back."""
+"""Key presses are read from a real terminal with job control, and its mode is always restored."""
 
 import time
 from collections.abc import Iterator
@@ -10,7 +9,8 @@ import pytest
 from kafka_rolling_restart.output.terminal.keyboard import HUNG_UP
 from tests.support.local.job_control import START, Shell
 
-# what is pressed is said; x ends it, r lets others read a line, and k is as kill -9
+# This program prints each key. On x it exits, on r it releases the terminal to read a line, and
+# on k it kills itself with SIGKILL.
 PROGRAM = """
 import os, signal, sys, threading, time
 from kafka_rolling_restart.output.items import PlainScreen
@@ -54,29 +54,35 @@ while os.getppid() == shell:
 """
 
 
+EXIT_KEY = "x"
+READ_LINE_KEY = "r"
+KILL_KEY = "k"
+
+
 @pytest.fixture
 def shell() -> Iterator[Shell]:
     """Run the program in the foreground."""
-    found = Shell(PROGRAM)
+    bash = Shell(PROGRAM)
     try:
-        found.type(f"{START}\n")
-        found.wait_for("ready")
-        found.wait_until(lambda: not found.reads_lines)
-        yield found
+        bash.type(f"{START}\n")
+        bash.wait_for("ready")
+        bash.wait_until(lambda: not bash.reads_lines)
+        yield bash
     finally:
-        found.close()
+        bash.close()
 
 
 def test_key_is_read_without_enter_and_is_not_echoed(shell: Shell) -> None:
     shell.type("p")
     assert shell.wait_for("heard <p>").strip() == ""
-    shell.type("x")
+
+    shell.type(EXIT_KEY)
     shell.wait_for("over")
     shell.require_lines()
 
 
 def test_repeated_pending_key_is_handled_once(shell: Shell) -> None:
-    shell.type("ppx")
+    shell.type(f"pp{EXIT_KEY}")
     assert shell.wait_for("over").count("<p>") == 1
 
 
@@ -86,24 +92,32 @@ def test_ctrl_s_does_not_freeze_the_output(shell: Shell) -> None:
 
 
 @pytest.mark.parametrize(
-    "typed",
+    "ignored_input",
     [
-        "\x1b[Mqq",  # what some programs leave switched on: a click at column 81
+        "\x1b[Mqq",  # a click at column 81, if another program left mouse reporting on
         "kafka-rolling-restart -c payments\n",  # the second of two lines that were pasted
     ],
 )
-def test_mouse_and_pasted_input_are_ignored_and_keys_ignore_case(shell: Shell, typed: str) -> None:
-    shell.type(typed)
-    # a P that is read together with it is no key, either
-    shell.wait_until(lambda: shell.type("P") or shell.shows("heard <"))
+def test_mouse_and_pasted_input_are_ignored_and_keys_ignore_case(
+    shell: Shell, ignored_input: str
+) -> None:
+    def press_p_and_check() -> bool:
+        shell.type("P")
+        return shell.shows("heard <")
+
+    shell.type(ignored_input)
+    # A key that is read together with the ignored input is also ignored, so keep pressing it.
+    shell.wait_until(press_p_and_check)
+
     assert shell.wait_for(">").strip() == "heard <p"
 
 
 def test_line_mode_is_restored_while_the_terminal_is_released(shell: Shell) -> None:
-    shell.type("r")
+    shell.type(READ_LINE_KEY)
     shell.wait_for("line?")
     shell.type("yes\n")
-    assert "yes" in shell.wait_for("read <yes>")  # it was shown
+    assert "yes" in shell.wait_for("read <yes>")  # the terminal echoed the line
+
     shell.type("p")
     shell.wait_for("heard <p>")
 
@@ -114,26 +128,27 @@ def test_a_run_in_the_background_leaves_the_terminal_alone(shell: Shell) -> None
     shell.require_lines()
     shell.type("bg\n")
     shell.wait_for("background")
-    time.sleep(0.1)  # some looks at the terminal
+    time.sleep(0.1)  # long enough for the program to poll the terminal
     shell.require_lines()
     shell.type("jobs\n")
     assert "Stopped" not in shell.wait_for("Running")
+
     shell.type("fg\n")
     shell.wait_for("foreground")
     shell.wait_until(lambda: not shell.reads_lines)
-    shell.type("x")
+    shell.type(EXIT_KEY)
     shell.wait_for("over")
     shell.require_lines()
 
 
 def test_shell_restores_the_terminal_after_the_run_is_killed(shell: Shell) -> None:
-    shell.type("k")
+    shell.type(KILL_KEY)
     shell.wait_for("Killed")
     shell.wait_for("$ ")
     shell.require_lines()
 
 
-LISTENING = """
+KEY_RECORDING_PROGRAM = """
 import os, pathlib, time
 from kafka_rolling_restart.output.items import PlainScreen
 from kafka_rolling_restart.output.report import Report
@@ -148,10 +163,11 @@ time.sleep(30)
 
 
 def test_terminal_hangup_is_reported_to_a_surviving_run(tmp_path: Path) -> None:
-    heard = tmp_path / "heard"
-    shell = Shell(f"FILE = {str(heard)!r}{LISTENING}")
+    key_file = tmp_path / "heard"
+    shell = Shell(f"FILE = {str(key_file)!r}{KEY_RECORDING_PROGRAM}")
     shell.type(f"{START} & disown\n")
-    shell.wait_for("ready\r\n")  # all of it, or it could not be written
+    shell.wait_for("ready\r\n")  # a hangup in mid-line would make the program's print fail
     shell.hang_up()
-    shell.wait_until(lambda: heard.exists() and bool(heard.read_text()))
-    assert heard.read_text() == HUNG_UP
+    shell.wait_until(lambda: key_file.exists() and bool(key_file.read_text()))
+
+    assert key_file.read_text() == HUNG_UP

@@ -1,4 +1,4 @@
-"""What the keys do, and what is said of them."""
+"""What each key does, and the key help that the live view shows."""
 
 import os
 
@@ -12,79 +12,87 @@ from tests.support.fakes.common import CapturedOutput
 from tests.support.local.terminal import terminal
 
 
-class Desk(CapturedOutput):
-    """Somebody who presses keys, and what they are told of them."""
+class KeyboardHarness(CapturedOutput):
+    """A keyboard that tests press directly. It records the key help and the requests to stop."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.keys = Keys("")
-        self.ends = 0
+        self.key_help = Keys(text="")
+        self.stop_requests = 0
         self.report = Report(self)
-        nobody = os.open(os.devnull, os.O_RDONLY)  # types there, as it is no terminal
-        self.report.keyboard = self.keyboard = Keyboard(self.report, self.end, nobody)
+        dev_null = os.open(os.devnull, os.O_RDONLY)
+        self.keyboard = Keyboard(self.report, self.request_stop, dev_null)
+        self.report.keyboard = self.keyboard
 
     def put(self, item: object) -> None:
         if isinstance(item, Keys):
-            self.keys = item
+            self.key_help = item
         super().put(item)
 
-    def end(self) -> None:
-        self.ends += 1
+    def request_stop(self) -> None:
+        self.stop_requests += 1
 
 
 @pytest.fixture
-def desk() -> Desk:
-    return Desk()
+def harness() -> KeyboardHarness:
+    return KeyboardHarness()
 
 
-def test_p_pauses_and_resumes_the_run(desk: Desk) -> None:
-    assert desk.keys.text.startswith("p pause before the next stop") and len(desk.keys.text) < 80
-    for is_held, text in ((True, "p continue"), (False, "p pause")):
-        desk.keyboard.press("p")
-        assert desk.report.is_held() is desk.keys.is_paused is is_held
-        assert desk.keys.text.startswith(text)
-    for key in "xP\n\x04":  # others do nothing
-        desk.keyboard.press(key)
-    assert not desk.report.is_held() and desk.ends == 0
+def test_p_pauses_and_resumes_the_run(harness: KeyboardHarness) -> None:
+    assert harness.key_help.text.startswith("p pause before the next stop")
+    assert len(harness.key_help.text) < 80
+
+    for is_paused, text in ((True, "p continue"), (False, "p pause")):
+        harness.keyboard.press("p")
+        assert harness.report.is_held() is is_paused
+        assert harness.key_help.is_paused is is_paused
+        assert harness.key_help.text.startswith(text)
+
+    for key in "xP\n\x04":  # other keys are ignored
+        harness.keyboard.press(key)
+    assert not harness.report.is_held()
+    assert harness.stop_requests == 0
 
 
-def test_q_requests_the_end(desk: Desk) -> None:
-    desk.keyboard.press("q")
-    assert desk.ends == 1 and "the run is ending" in desk.keys.text
+def test_q_asks_the_run_to_stop(harness: KeyboardHarness) -> None:
+    harness.keyboard.press("q")
+    assert harness.stop_requests == 1
+    assert "the run is ending" in harness.key_help.text
 
 
-def test_paused_run_stops_when_the_terminal_hangs_up(desk: Desk) -> None:
-    desk.keyboard.press(HUNG_UP)
-    assert desk.ends == 0  # it goes on without a terminal
-    desk.keyboard.press("p")
-    desk.keyboard.press(HUNG_UP)
-    assert desk.ends == 1
+def test_paused_run_stops_when_the_terminal_hangs_up(harness: KeyboardHarness) -> None:
+    harness.keyboard.press(HUNG_UP)
+    assert harness.stop_requests == 0  # a run that is not paused continues without a terminal
+
+    harness.keyboard.press("p")
+    harness.keyboard.press(HUNG_UP)
+    assert harness.stop_requests == 1
 
 
-def test_d_shows_details_and_hides_them_again(desk: Desk) -> None:
+def test_d_shows_details_and_hides_them_again(harness: KeyboardHarness) -> None:
     for is_shown in (True, False):
-        desk.keyboard.press("d")
-        desk.report.detail("healthy check 1/12")
-        assert desk.keys.with_details is is_shown
-        assert ("healthy check" in str(desk.lines[-1:])) is is_shown
-        desk.lines.clear()
+        harness.keyboard.press("d")
+        harness.report.detail("healthy check 1/12")
+        assert harness.key_help.with_details is is_shown
+        assert ("healthy check" in str(harness.lines[-1:])) is is_shown
+        harness.lines.clear()
 
 
 def test_keys_are_ignored_without_a_terminal_and_without_a_live_view() -> None:
-    nobody = os.open(os.devnull, os.O_RDONLY)
-    with terminal() as seen:
-        for view, source, are_heard in (
-            (seen.screen, seen.slave, True),
-            (seen.screen, nobody, False),
-            (PlainScreen(), seen.slave, False),
+    dev_null = os.open(os.devnull, os.O_RDONLY)
+    with terminal() as tty:
+        for view, stdin, reads_keys in (
+            (tty.screen, tty.slave, True),
+            (tty.screen, dev_null, False),
+            (PlainScreen(), tty.slave, False),
         ):
             report = Report(CapturedOutput())
-            listen(report, view, lambda: None, source)
-            assert (report.keyboard is not None) is are_heard
-    os.close(nobody)
+            listen(report, view, lambda: None, stdin)
+            assert (report.keyboard is not None) is reads_keys
+    os.close(dev_null)
 
 
-def test_a_run_that_has_ended_reads_no_keys(desk: Desk) -> None:
+def test_a_run_that_has_ended_reads_no_keys(harness: KeyboardHarness) -> None:
     for step, is_open in ((Step.WAITING, True), (Step.ENDED, False)):
-        desk.report.progress(Progress(0, 0, step=step))
-        assert desk.keyboard._is_open is is_open
+        harness.report.progress(Progress(now=0, began=0, step=step))
+        assert harness.keyboard._is_open is is_open

@@ -1,5 +1,4 @@
-"""What --verbose shows of logging. Loggers are global, so what listens to them runs in processes of
-its own."""
+"""The log records that --verbose shows. Loggers are global, so some tests use a subprocess."""
 
 import logging
 import signal
@@ -17,7 +16,7 @@ from tests.support.fakes.common import CapturedOutput
 from tests.support.fakes.sockets import listening
 
 SECRET = "hunter2"
-LISTEN = """
+LOGGING_PROGRAM = """
 import logging, sys, warnings
 from kafka_rolling_restart.output import logs
 from kafka_rolling_restart.output.items import PlainScreen
@@ -39,35 +38,35 @@ report.close()
 """
 
 
-def record(message: str, *arguments: object, name: str = "kazoo.client") -> logging.LogRecord:
+def log_record(message: str, *arguments: object, name: str = "kazoo.client") -> logging.LogRecord:
     return logging.LogRecord(name, logging.DEBUG, "file", 1, message, arguments, None)
 
 
-def told(*records: logging.LogRecord, verbose: int = 2) -> list[str]:
+def logged_lines(*records: logging.LogRecord, verbose: int = 2) -> list[str]:
     writer = CapturedOutput()
     bridge = Bridge(Report(writer, verbose))
-    for one in records:
-        bridge.handle(one)
+    for record in records:
+        bridge.handle(record)
     return writer.lines
 
 
-def listened(verbose: int) -> tuple[str, str]:
-    done = subprocess.run(
-        [sys.executable, "-c", LISTEN, str(verbose)],
+def log_in_subprocess(verbose: int) -> tuple[str, str]:
+    completed = subprocess.run(
+        [sys.executable, "-c", LOGGING_PROGRAM, str(verbose)],
         capture_output=True,
         text=True,
         timeout=30,
         check=True,
     )
-    return done.stdout, done.stderr
+    return completed.stdout, completed.stderr
 
 
-AUTH = "Sending request(xid=1): {}"  # as kazoo logs it
-SECRETS = [
-    AUTH.format(Auth(0, "digest", f"user:{SECRET}")),
-    AUTH.format(Auth(0, "digest", f"us'er:x,{SECRET}")),
-    AUTH.format(Auth(0, "digest", f"us'er:\"x {SECRET}".encode())),
-    AUTH.format(Connect(0, 0, 10000, 0, b"\x01\x02" + SECRET.encode(), None)),
+KAZOO_REQUEST = "Sending request(xid=1): {}"  # as kazoo logs it
+TEXTS_WITH_SECRET = [
+    KAZOO_REQUEST.format(Auth(0, "digest", f"user:{SECRET}")),
+    KAZOO_REQUEST.format(Auth(0, "digest", f"us'er:x,{SECRET}")),
+    KAZOO_REQUEST.format(Auth(0, "digest", f"us'er:\"x {SECRET}".encode())),
+    KAZOO_REQUEST.format(Connect(0, 0, 10000, 0, b"\x01\x02" + SECRET.encode(), None)),
     *f"""
 Starting new HTTP connection (1): http://user:{SECRET}@n1:9090
 Retrying: http://user:p@{SECRET}@n1:9090/jmxproxy
@@ -131,7 +130,7 @@ hook -d "{{\\"password\\":\\"ab\\\\\\" {SECRET}\\"}}"
     f"password: >-\n    {SECRET}",
     f"curl -u \\\n    ops:{SECRET} https://api",
 ]
-NO_SECRETS = """
+TEXT_WITHOUT_SECRETS = """
 userauth is OK
 Authentication (publickey) successful!
 Auth banner: b'welcome'
@@ -151,19 +150,22 @@ NAME ALL=(kafka) NOPASSWD: /bin/sh
 
 
 def test_secrets_are_masked_and_other_text_is_unchanged() -> None:
-    for text in SECRETS:
-        shown = masked(text)
-        assert SECRET in text and SECRET not in shown and "***" in shown, text
-        assert shown[:5] == text[:5] or text.startswith("auth="), text
-    assert masked(NO_SECRETS) == NO_SECRETS
+    for text in TEXTS_WITH_SECRET:
+        masked_text = masked(text)
+        assert SECRET in text, text
+        assert SECRET not in masked_text, text
+        assert "***" in masked_text, text
+        if not text.startswith("auth="):
+            assert masked_text[:5] == text[:5], text  # the text before the secret is kept
+    assert masked(TEXT_WITHOUT_SECRETS) == TEXT_WITHOUT_SECRETS
 
 
 def test_a_record_is_one_line_with_the_name_of_its_library_and_no_secret() -> None:
-    lines = told(
-        record("Sending request(xid=%s): %s", 1, Auth(0, "digest", f"user:{SECRET}")),
-        record("logged in\nafter 0.10 s", name="kafka_rolling_restart.hosts.ssh"),
-        record("%d and %d", "no number"),  # it cannot be formatted, and ends nothing
-        record("next"),
+    lines = logged_lines(
+        log_record("Sending request(xid=%s): %s", 1, Auth(0, "digest", f"user:{SECRET}")),
+        log_record("logged in\nafter 0.10 s", name="kafka_rolling_restart.hosts.ssh"),
+        log_record("%d and %d", "no number"),  # a record that cannot be formatted is skipped
+        log_record("next"),
     )
     request = "Sending request(xid=1): Auth(auth_type=0, scheme='digest', auth=***)"
     assert [line.partition(" DEBUG ")[2] for line in lines] == [
@@ -174,36 +176,38 @@ def test_a_record_is_one_line_with_the_name_of_its_library_and_no_secret() -> No
 
 
 def test_verbose_logs_the_tool_and_double_verbose_adds_libraries() -> None:
-    assert listened(0) == ("", "")
-    out, err = listened(1)
-    assert [line.split(" ", 2)[2] for line in out.splitlines()] == [
+    assert log_in_subprocess(verbose=0) == ("", "")
+
+    stdout, stderr = log_in_subprocess(verbose=1)
+    assert [line.split(" ", 2)[2] for line in stdout.splitlines()] == [
         "ssh: a detail of kafka_rolling_restart.hosts.ssh",
         "ssh: an error of kafka_rolling_restart.hosts.ssh",
     ]
-    assert err == ""
-    out, err = listened(2)
-    assert out.count("a detail of ") == out.count("an error of ") == 6
-    assert "DEBUG paramiko.transport: a detail of paramiko.transport\n" in out and err == ""
+    assert stderr == ""
+
+    stdout, stderr = log_in_subprocess(verbose=2)
+    assert stdout.count("a detail of ") == stdout.count("an error of ") == 6  # one per logger
+    assert "DEBUG paramiko.transport: a detail of paramiko.transport\n" in stdout
+    assert stderr == ""
 
 
 def test_failing_libraries_print_nothing() -> None:
-    """A ZooKeeper that hangs up makes kazoo warn again and again; the last line alone is on
-    stderr."""
-    hung_up: Queue[None] = Queue()
+    """kazoo warns whenever ZooKeeper disconnects, but stderr gets only the tool's final line."""
+    disconnections: Queue[None] = Queue()
 
     def hang_up(connection: socket.socket) -> None:
         connection.close()
-        hung_up.put(None)
+        disconnections.put(None)
 
     with listening(hang_up) as port:
         arguments = ["--zookeeper", f"127.0.0.1:{port}", "--no-confirm", "--quiet"]
         command = [sys.executable, "-m", "kafka_rolling_restart", *arguments]
         with subprocess.Popen(
             command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
-        ) as run:
+        ) as process:
             for _ in range(5):
-                hung_up.get(timeout=30)
-            run.send_signal(signal.SIGTERM)
-            out, err = run.communicate(timeout=30)
-    assert (run.returncode, out, err.count("\n")) == (143, "", 1), err
-    assert f" ERROR 127.0.0.1:{port}: interrupted by SIGTERM" in err
+                disconnections.get(timeout=30)
+            process.send_signal(signal.SIGTERM)
+            stdout, stderr = process.communicate(timeout=30)
+    assert (process.returncode, stdout, stderr.count("\n")) == (143, "", 1), stderr
+    assert f" ERROR 127.0.0.1:{port}: interrupted by SIGTERM" in stderr

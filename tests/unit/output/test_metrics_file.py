@@ -1,4 +1,4 @@
-"""The file of --metrics-file, as node_exporter's textfile collector takes it."""
+"""The --metrics-file, in the format of node_exporter's textfile collector."""
 
 import os
 import stat
@@ -17,11 +17,14 @@ from kafka_rolling_restart.output.metrics_file import MetricsFile
 from tests.support.fakes.common import no_warning
 from tests.support.samples.html_reports import BEGAN, ZERO, sample_run
 
-GOOD, BAD = Outcome(0, "all is well", "done"), Outcome(5, "broker 1 is DOWN", "broker-down")
+SUCCESS = Outcome(status=0, message="all is well", code="done")
+BROKER_DOWN = Outcome(status=5, message="broker 1 is DOWN", code="broker-down")
 
 
-def opened(path: Path, run: Run | None = None, outcome: Outcome | None = None) -> MetricsFile:
-    """Begin the file of a run, and end that with ``outcome``, if there is one."""
+def open_metrics_file(
+    path: Path, run: Run | None = None, outcome: Outcome | None = None
+) -> MetricsFile:
+    """Open the file as a new run does. With an ``outcome``, also finish that run."""
     file = MetricsFile(str(path), run or sample_run(), no_warning)
     file.open()
     if outcome is not None:
@@ -30,147 +33,189 @@ def opened(path: Path, run: Run | None = None, outcome: Outcome | None = None) -
     return file
 
 
-def samples(text: str) -> dict[str, float]:
-    """Return each sample by its name, with its state behind it where it has one."""
-    found = {}
+def parse_samples(text: str) -> dict[str, float]:
+    """Return the values by metric name. A `state` label is appended to the name."""
+    values = {}
     for family in text_string_to_metric_families(text):
-        assert family.documentation.endswith(".") and family.type == "gauge"
-        for one in family.samples:
-            name = one.name.removeprefix("kafka_rolling_restart_")
-            found[f"{name} {one.labels.get('state', '')}".strip()] = one.value
-    return found
+        assert family.documentation.endswith(".")
+        assert family.type == "gauge"
+        for sample in family.samples:
+            name = sample.name.removeprefix("kafka_rolling_restart_")
+            values[f"{name} {sample.labels.get('state', '')}".strip()] = sample.value
+    return values
 
 
 def test_metrics_follow_a_run_from_start_to_end(tmp_path: Path) -> None:
     path = tmp_path / "roll.prom"
-    file = opened(path)
-    told = samples(path.read_text())
-    assert (told["running"], told["start_timestamp_seconds"]) == (1, BEGAN.timestamp())
-    assert "last_status" not in told and "last_success_timestamp_seconds" not in told
+    file = open_metrics_file(path)
+    metrics = parse_samples(path.read_text())
+    assert metrics["running"] == 1
+    assert metrics["start_timestamp_seconds"] == BEGAN.timestamp()
+    assert "last_status" not in metrics
+    assert "last_success_timestamp_seconds" not in metrics
+
     nodes = [Broker(number, f"n{number}") for number in range(4)]
     states = (State.RESTARTED, State.RESTARTED, State.RESTARTING, State.PENDING)
     records = tuple(Record(node, state) for node, state in zip(nodes, states, strict=True))
-    file.put(Progress(ZERO, ZERO, records, Step.STARTING))
-    file.put(GOOD)
+    file.put(Progress(now=ZERO, began=ZERO, records=records, step=Step.STARTING))
+    file.put(SUCCESS)
     file.flush()
-    told = samples(path.read_text())
-    assert (told["running"], told["last_status"]) == (0, 0)
-    assert told["last_end_timestamp_seconds"] == told["last_success_timestamp_seconds"] > 1.7e9
-    counts = {"untouched": 1, "in_hand": 1, "down": 0, "restarted": 2, "skipped": 0}
-    assert {one: told[f"brokers {one}"] for one in counts} == counts
+    metrics = parse_samples(path.read_text())
+    assert metrics["running"] == 0
+    assert metrics["last_status"] == 0
+    assert (
+        metrics["last_end_timestamp_seconds"] == metrics["last_success_timestamp_seconds"] > 1.7e9
+    )
+
+    expected_counts = {"untouched": 1, "in_hand": 1, "down": 0, "restarted": 2, "skipped": 0}
+    assert {state: metrics[f"brokers {state}"] for state in expected_counts} == expected_counts
 
 
 def test_the_last_success_is_kept_until_the_next_one(tmp_path: Path) -> None:
-    path, success = tmp_path / "roll.prom", "last_success_timestamp_seconds"
-    for outcome in (GOOD, BAD):
-        opened(path, outcome=outcome)
-    ended = samples(path.read_text())
-    assert ended["last_status"] == 5 and ended[success] < ended["last_end_timestamp_seconds"]
-    opened(path)
-    told = samples(path.read_text())
-    assert (told["running"], told["last_status"], told[success]) == (1, 5, ended[success])
-    opened(path, sample_run(cluster="other/east"))
-    assert success not in samples(path.read_text())
+    path = tmp_path / "roll.prom"
+    last_success = "last_success_timestamp_seconds"
+    for outcome in (SUCCESS, BROKER_DOWN):
+        open_metrics_file(path, outcome=outcome)
+    after_failure = parse_samples(path.read_text())
+    assert after_failure["last_status"] == 5
+    assert after_failure[last_success] < after_failure["last_end_timestamp_seconds"]
+
+    open_metrics_file(path)
+    metrics = parse_samples(path.read_text())
+    assert metrics["running"] == 1
+    assert metrics["last_status"] == 5
+    assert metrics[last_success] == after_failure[last_success]
+
+    open_metrics_file(path, sample_run(cluster="other/east"))
+    assert last_success not in parse_samples(path.read_text())
 
 
 def test_file_is_always_world_readable(tmp_path: Path) -> None:
     path = tmp_path / "roll.prom"
-    before = os.umask(0o077)
+    old_umask = os.umask(0o077)
+
     try:
         for _ in range(2):
-            opened(path)
+            open_metrics_file(path)
             assert stat.S_IMODE(path.stat().st_mode) == 0o644
             path.chmod(0o600)
     finally:
-        os.umask(before)
+        os.umask(old_umask)
     assert os.listdir(tmp_path) == ["roll.prom"]
 
 
 def test_a_name_that_the_collector_ignores_is_refused(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match=r"whose names end in \.prom"):
-        opened(tmp_path / "roll.txt")
+        open_metrics_file(tmp_path / "roll.txt")
 
 
 def test_cluster_name_is_escaped_in_labels() -> None:
-    evil = 'a"} 1\nb{c="\\'
-    run = sample_run(cluster=evil)
+    hostile_name = 'a"} 1\nb{c="\\'
+    run = sample_run(cluster=hostile_name)
     families = text_string_to_metric_families(MetricsFile("x.prom", run, no_warning).text())
-    names = {one.labels["cluster"] for family in families for one in family.samples}
-    assert names == {evil}
+    names = {sample.labels["cluster"] for family in families for sample in family.samples}
+
+    assert names == {hostile_name}
 
 
 def test_unhealthy_time_is_counted_within_one_wait() -> None:
-    content = MetricsFile("x.prom", sample_run(), no_warning)
+    file = MetricsFile("x.prom", sample_run(), no_warning)
 
-    def told(now: float, began: float, health: Health | None, step: Step = Step.WAITING) -> float:
-        content.follow(Progress(now, ZERO, step=step, step_began=began, health=health))
-        return samples(content.text())["unhealthy_seconds"]
+    def unhealthy_seconds(
+        now: float, step_began: float, health: Health | None, step: Step = Step.WAITING
+    ) -> float:
+        file.follow(Progress(now=now, began=ZERO, step=step, step_began=step_began, health=health))
+        return parse_samples(file.text())["unhealthy_seconds"]
 
-    assert told(10, 10, None) == 0
-    assert told(14, 10, Health.UNHEALTHY) == 4
-    assert told(20, 10, Health.HEALTHY) == 4
-    assert told(25, 10, Health.UNHEALTHY) == 9
-    assert told(26, 10, None, Step.ENDED) == 9
-    assert told(30, 30, Health.UNHEALTHY) == 0
+    assert unhealthy_seconds(10, 10, None) == 0
+    assert unhealthy_seconds(14, 10, Health.UNHEALTHY) == 4
+    assert unhealthy_seconds(20, 10, Health.HEALTHY) == 4
+    assert unhealthy_seconds(25, 10, Health.UNHEALTHY) == 9
+    assert unhealthy_seconds(26, 10, None, Step.ENDED) == 9
+    assert unhealthy_seconds(30, 30, Health.UNHEALTHY) == 0
 
 
 def test_refused_run_does_not_clear_the_broker_down_status(tmp_path: Path) -> None:
     path = tmp_path / "roll.prom"
-    refused, ended = Outcome(3, "", "preflight-failed"), Outcome(130, "", "interrupted")
-    defect = Outcome(1, "", "defect")
-    told = (defect, 1), (refused, 1), (GOOD, 0), (BAD, 5), (refused, 5), (ended, 5), (GOOD, 0)
-    for outcome, status in told:
-        opened(path, outcome=outcome)
-        assert samples(path.read_text())["last_status"] == status
-    opened(path)  # it is killed before its first stop
-    opened(path, outcome=refused)
-    assert samples(path.read_text())["last_status"] == 3
-    opened(path, outcome=GOOD)
-    killed = opened(path)  # and the broker that it had stopped is down
-    killed.follow(Progress(0, 0, records=(Record(Broker(1, "n1"), state=State.RESTARTING),)))
-    killed.replace(path, killed.text())
-    opened(path, outcome=refused)
-    assert samples(path.read_text())["last_status"] == 5
-    later = opened(path)  # it has restarted that broker
-    back = Record(Broker(1, "n1"), State.RESTARTED, stopped_at=1.0)
-    later.put(Progress(0, 0, records=(back,)))
-    later.put(Outcome(4, "", "interrupted"))
-    later.flush()
-    assert samples(path.read_text())["last_status"] == 4
-    opened(path, outcome=refused)  # clients may still be locked out
-    assert samples(path.read_text())["last_status"] == 4
+    refusal = Outcome(status=3, message="", code="preflight-failed")
+    interruption = Outcome(status=130, message="", code="interrupted")
+    defect = Outcome(status=1, message="", code="defect")
+    consecutive_runs = [
+        (defect, 1),
+        (refusal, 1),
+        (SUCCESS, 0),
+        (BROKER_DOWN, 5),
+        (refusal, 5),
+        (interruption, 5),
+        (SUCCESS, 0),
+    ]
+    for outcome, expected_status in consecutive_runs:
+        open_metrics_file(path, outcome=outcome)
+        assert parse_samples(path.read_text())["last_status"] == expected_status
+
+    # A run that is killed before its first stop leaves no broker down.
+    open_metrics_file(path)
+    open_metrics_file(path, outcome=refusal)
+    assert parse_samples(path.read_text())["last_status"] == 3
+
+    # A run that is killed during a restart leaves its broker down.
+    open_metrics_file(path, outcome=SUCCESS)
+    killed_run = open_metrics_file(path)
+    killed_run.follow(
+        Progress(now=0, began=0, records=(Record(Broker(1, "n1"), state=State.RESTARTING),))
+    )
+    killed_run.replace(path, killed_run.text())
+    open_metrics_file(path, outcome=refusal)
+    assert parse_samples(path.read_text())["last_status"] == 5
+
+    # A later run restarts that broker, and is then interrupted.
+    later_run = open_metrics_file(path)
+    restarted_record = Record(Broker(1, "n1"), State.RESTARTED, stopped_at=1.0)
+    later_run.put(Progress(now=0, began=0, records=(restarted_record,)))
+    later_run.put(Outcome(status=4, message="", code="interrupted"))
+    later_run.flush()
+    assert parse_samples(path.read_text())["last_status"] == 4
+
+    open_metrics_file(path, outcome=refusal)  # clients may still be locked out
+    assert parse_samples(path.read_text())["last_status"] == 4
 
 
 def test_a_broker_left_down_by_a_killed_run_is_shown_until_the_cluster_is_healthy(
     tmp_path: Path,
 ) -> None:
     path = tmp_path / "roll.prom"
-    opened(path, outcome=GOOD)
-    killed = opened(path)
-    killed.follow(Progress(0, 0, records=(Record(Broker(1, "n1"), state=State.RESTARTING),)))
-    left_behind = killed.text()
-    killed.replace(path, left_behind)
+    open_metrics_file(path, outcome=SUCCESS)
+    killed_run = open_metrics_file(path)
+    killed_run.follow(
+        Progress(now=0, began=0, records=(Record(Broker(1, "n1"), state=State.RESTARTING),))
+    )
+    text_of_killed_run = killed_run.text()
+    killed_run.replace(path, text_of_killed_run)
     for _ in range(2):  # runs that are killed as well
-        opened(path)
-        assert samples(path.read_text())["last_status"] == 5
-    killed.replace(path, left_behind)
-    later = opened(path)
-    later.follow(Progress(0, 0, health=Health.HEALTHY))  # the guard has started the broker
-    assert samples(later.text())["last_status"] == 0
+        open_metrics_file(path)
+        assert parse_samples(path.read_text())["last_status"] == 5
+
+    killed_run.replace(path, text_of_killed_run)
+    later_run = open_metrics_file(path)
+    # The guard has started the broker.
+    later_run.follow(Progress(now=0, began=0, health=Health.HEALTHY))
+    assert parse_samples(later_run.text())["last_status"] == 0
 
 
 def test_an_unexpected_error_causes_one_warning(tmp_path: Path) -> None:
-    class Faulty(MetricsFile):
+    class FailingMetricsFile(MetricsFile):
         def follow(self, item: object) -> bool:
             raise KeyError("bug")
 
     warnings: list[tuple[str, str]] = []
     path = tmp_path / "roll.prom"
-    file = Faulty(str(path), sample_run(), lambda text, code: warnings.append((text, code)))
+    file = FailingMetricsFile(
+        str(path), sample_run(), lambda text, code: warnings.append((text, code))
+    )
     file.open()
-    file.put(GOOD)
-    file.put(BAD)
-    file.flush(60)
+    file.put(SUCCESS)
+    file.put(BROKER_DOWN)
+    file.flush(timeout=60)
     [(text, code)] = warnings
     assert text.startswith(f"--metrics-file {path}: can no longer be written: KeyError: 'bug'")
     assert code == "report-not-written"

@@ -1,5 +1,4 @@
-"""What the pages give to copy: the rules for alerts, and the scripts of --notify and
---check-command."""
+"""The examples in the manual: alert rules, and scripts for --notify and --check-command."""
 
 import json
 import os
@@ -16,129 +15,167 @@ from kafka_rolling_restart.output.metrics_file import MetricsFile
 from tests.support.readers import manual
 from tests.support.samples.html_reports import ignore, sample_run
 
-CHAT, PAGER, SILENCE, LAG, ALERTS = (
+CHAT_HOOK, PAGER_HOOK, SILENCE_HOOK, LAG_CHECK, ALERT_CHECK = (
     "\n".join(block)
     for name in ("monitoring.rst", "choose.rst")
     for block in manual.literal_blocks(manual.page(name))
     if block[0] == "#!/bin/sh" and block[1] != "check() {"  # test_readme.py runs the Nagios wrapper
 )
-CURL = """\
+FAKE_CURL = """\
 #!/bin/sh
-echo "$@" >"$TOLD.arguments"
+echo "$@" >"$REQUEST.arguments"
 while [ $# -gt 1 ]; do
     [ "$1" = -d ] && data=$2
     shift
 done
-if [ "$data" = @- ]; then cat; else printf %s "$data"; fi >"$TOLD"
+if [ "$data" = @- ]; then cat; else printf %s "$data"; fi >"$REQUEST"
 """
 NO_PROMTOOL = "promtool is not installed: apt-get install prometheus"
 needs_promtool = pytest.mark.skipif(shutil.which("promtool") is None, reason=NO_PROMTOOL)
 needs_jq = pytest.mark.skipif(shutil.which("jq") is None, reason="jq is not installed")
 
 
-def promtool(*arguments: str, given: str = "") -> subprocess.CompletedProcess[str]:
+def promtool(*arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
     command = ["promtool", "check", *arguments]
-    return subprocess.run(command, input=given, capture_output=True, text=True, check=False)
+    return subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
 
 
 @needs_promtool
 def test_promtool_accepts_the_metrics() -> None:
-    content = MetricsFile("x.prom", sample_run(), ignore)
-    content.follow(Outcome(0, "all is well", "done"))
-    checked = promtool("metrics", given=content.text())
-    assert (checked.returncode, checked.stdout + checked.stderr) == (0, "")
+    file = MetricsFile("x.prom", sample_run(), ignore)
+    file.follow(Outcome(status=0, message="all is well", code="done"))
+    completed = promtool("metrics", stdin=file.text())
+
+    assert completed.returncode == 0
+    assert completed.stdout + completed.stderr == ""
 
 
 @needs_promtool
 def test_documented_alert_rules_are_valid(tmp_path: Path) -> None:
     rules = tmp_path / "rules.yaml"
-    after = (
+    following_lines = (
         manual.page("monitoring.rst")
         .partition(".. code-block:: yaml\n")[2]
         .splitlines(keepends=True)
     )
-    block = takewhile(lambda line: line.startswith((" ", "\n")), after)
+    block = takewhile(lambda line: line.startswith((" ", "\n")), following_lines)
     rules.write_text(textwrap.dedent("".join(block)))
-    checked = promtool("rules", str(rules))
-    assert checked.returncode == 0 and "5 rules found" in checked.stdout, checked
+    completed = promtool("rules", str(rules))
+
+    assert completed.returncode == 0, completed
+    assert "5 rules found" in completed.stdout, completed
 
 
-def write(folder: Path, **programs: str) -> dict[str, str]:
-    """Write programs to a folder; return the environment in which they are found."""
+def install_programs(directory: Path, **programs: str) -> dict[str, str]:
+    """Write executable programs, and return an environment that has them on its PATH."""
     for name, text in programs.items():
-        file = folder / name
+        file = directory / name
         file.write_text(text)
         file.chmod(0o700)
-    return {"PATH": f"{folder}:{os.environ['PATH']}", "TOLD": str(folder / "told")}
+    return {"PATH": f"{directory}:{os.environ['PATH']}", "REQUEST": str(directory / "request")}
 
 
-def tell(script: str, event: dict[str, object], folder: Path) -> object:
-    """Run a script of the page with an event. Return what it had curl send, None for nothing."""
-    env, told = write(folder, script=script, curl=CURL), folder / "told"
-    told.unlink(missing_ok=True)
-    subprocess.run([folder / "script"], input=json.dumps(event).encode(), env=env, check=True)
-    return json.loads(told.read_text()) if told.exists() else None
+def posted_by_hook(script: str, event: dict[str, object], directory: Path) -> object:
+    """Run a --notify script, and return the JSON that it posted with curl, or None."""
+    env = install_programs(directory, script=script, curl=FAKE_CURL)
+    request_file = directory / "request"
+    request_file.unlink(missing_ok=True)
+    subprocess.run([directory / "script"], input=json.dumps(event).encode(), env=env, check=True)
+    return json.loads(request_file.read_text()) if request_file.exists() else None
 
 
-DOWN = {"event": "end", "status": 5, "text": 'broker 1 is "DOWN"', "host": "here"}
+BROKER_DOWN_EVENT = {"event": "end", "status": 5, "text": 'broker 1 is "DOWN"', "host": "here"}
 
 
 @needs_jq
 def test_documented_chat_hook_posts_the_event_text(tmp_path: Path) -> None:
-    assert tell(CHAT, DOWN, tmp_path) == {"text": 'broker 1 is "DOWN"'}
-    assert tell(CHAT, {**DOWN, "event": "waiting"}, tmp_path) is None
-    assert "https://chat.example.com/hooks/SECRET" in (tmp_path / "told.arguments").read_text()
+    assert posted_by_hook(CHAT_HOOK, BROKER_DOWN_EVENT, tmp_path) == {"text": 'broker 1 is "DOWN"'}
+    assert posted_by_hook(CHAT_HOOK, {**BROKER_DOWN_EVENT, "event": "waiting"}, tmp_path) is None
+    assert "https://chat.example.com/hooks/SECRET" in (tmp_path / "request.arguments").read_text()
 
 
 @needs_jq
 def test_documented_pager_hook_fires_only_for_an_outage(tmp_path: Path) -> None:
-    summary = {"summary": 'broker 1 is "DOWN"', "source": "here", "severity": "critical"}
-    assert tell(PAGER, DOWN, tmp_path) == summary
-    stalled = {"code": "clients-stalled"}
-    assert tell(PAGER, {**DOWN, "status": 4, **stalled}, tmp_path) == summary
-    assert tell(PAGER, {**DOWN, "status": None, "warnings": [stalled]}, tmp_path) == summary
-    for status in (0, 4, None):
-        assert tell(PAGER, {**DOWN, "status": status}, tmp_path) is None
+    expected_alert = {"summary": 'broker 1 is "DOWN"', "source": "here", "severity": "critical"}
+    assert posted_by_hook(PAGER_HOOK, BROKER_DOWN_EVENT, tmp_path) == expected_alert
+
+    stall_warning = {"code": "clients-stalled"}
+    assert (
+        posted_by_hook(PAGER_HOOK, {**BROKER_DOWN_EVENT, "status": 4, **stall_warning}, tmp_path)
+        == expected_alert
+    )
+    assert (
+        posted_by_hook(
+            PAGER_HOOK, {**BROKER_DOWN_EVENT, "status": None, "warnings": [stall_warning]}, tmp_path
+        )
+        == expected_alert
+    )
+
+    for exit_code in (0, 4, None):
+        assert (
+            posted_by_hook(PAGER_HOOK, {**BROKER_DOWN_EVENT, "status": exit_code}, tmp_path) is None
+        )
 
 
 @needs_jq
 def test_documented_silence_hook_acts_only_on_the_begin_event(tmp_path: Path) -> None:
-    begin = {
+    begin_event = {
         "event": "begin",
         "at": "2026-12-01T03:00:00+00:00",
         "user": "ann",
         "text": "it begins",
     }
-    silence = tell(SILENCE, begin, tmp_path)
-    assert isinstance(silence, dict) and silence["createdBy"] == "ann"
-    assert silence["endsAt"] > silence["startsAt"] and silence["matchers"][0]["isRegex"]
-    assert tell(SILENCE, {**begin, "event": "end"}, tmp_path) is None
+    silence = posted_by_hook(SILENCE_HOOK, begin_event, tmp_path)
+
+    assert isinstance(silence, dict)
+    assert silence["createdBy"] == "ann"
+    assert silence["endsAt"] > silence["startsAt"]
+    assert silence["matchers"][0]["isRegex"]
+    assert posted_by_hook(SILENCE_HOOK, {**begin_event, "event": "end"}, tmp_path) is None
 
 
-def ask(script: str, program: str, answer: str, folder: Path) -> tuple[int, str]:
-    """Run a script of --check-command where a program prints this. Return its status, and its last
-    line."""
-    (folder / "answer").write_text(answer)
-    env = write(folder, **{"script": script, program: f"#!/bin/sh\ncat {folder}/answer\n"})
-    done = subprocess.run([folder / "script"], env=env, capture_output=True, text=True, check=False)
-    return done.returncode, (done.stdout.strip().splitlines() or [""])[-1]
+def run_check_script(script: str, program: str, output: str, directory: Path) -> tuple[int, str]:
+    """Run a script while ``program`` prints ``output``. Return its exit code and last line."""
+    (directory / "answer").write_text(output)
+    env = install_programs(
+        directory, **{"script": script, program: f"#!/bin/sh\ncat {directory}/answer\n"}
+    )
+    completed = subprocess.run(
+        [directory / "script"], env=env, capture_output=True, text=True, check=False
+    )
+    lines = completed.stdout.strip().splitlines()
+    last_line = lines[-1] if lines else ""
+    return completed.returncode, last_line
 
 
-HEAD = "\nGROUP TOPIC PARTITION CURRENT-OFFSET LOG-END-OFFSET LAG CONSUMER-ID HOST CLIENT-ID\n"
+HEADER = "\nGROUP TOPIC PARTITION CURRENT-OFFSET LOG-END-OFFSET LAG CONSUMER-ID HOST CLIENT-ID\n"
 
 
-def test_documented_lag_check_fails_for_a_lagging_group(tmp_path: Path) -> None:
-    for answer, status, said in (
-        (f"{HEAD}orders paid 0 5 5 0 c /h c\norders paid 1 - 7 - c /h c\n", 0, ""),
-        (f"{HEAD}orders paid 0 5 20005 20000 c /h c\n", 1, "paid-0 is 20000 messages behind"),
+@pytest.mark.parametrize(
+    ("output", "exit_code", "last_line"),
+    [
+        (f"{HEADER}orders paid 0 5 5 0 c /h c\norders paid 1 - 7 - c /h c\n", 0, ""),
+        (f"{HEADER}orders paid 0 5 20005 20000 c /h c\n", 1, "paid-0 is 20000 messages behind"),
         ("Error: no brokers\n", 1, "the lag is unknown: Error: no brokers"),
         ("", 1, "the lag is unknown:"),
-    ):
-        assert ask(LAG, "kafka-consumer-groups.sh", answer, tmp_path) == (status, said)
+    ],
+)
+def test_documented_lag_check_fails_for_a_lagging_group(
+    tmp_path: Path, output: str, exit_code: int, last_line: str
+) -> None:
+    assert run_check_script(LAG_CHECK, "kafka-consumer-groups.sh", output, tmp_path) == (
+        exit_code,
+        last_line,
+    )
 
 
 @needs_jq
-def test_documented_alert_check_fails_for_a_critical_alert(tmp_path: Path) -> None:
-    for severity, found in {"critical": (1, "DiskFull is firing"), "info": (0, "")}.items():
-        alert = {"state": "firing", "labels": {"alertname": "DiskFull", "severity": severity}}
-        assert ask(ALERTS, "curl", json.dumps({"data": {"alerts": [alert]}}), tmp_path) == found
+@pytest.mark.parametrize(
+    ("severity", "exit_code", "last_line"), [("critical", 1, "DiskFull is firing"), ("info", 0, "")]
+)
+def test_documented_alert_check_fails_for_a_critical_alert(
+    tmp_path: Path, severity: str, exit_code: int, last_line: str
+) -> None:
+    alert = {"state": "firing", "labels": {"alertname": "DiskFull", "severity": severity}}
+    response = json.dumps({"data": {"alerts": [alert]}})
+    assert run_check_script(ALERT_CHECK, "curl", response, tmp_path) == (exit_code, last_line)

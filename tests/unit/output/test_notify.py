@@ -1,4 +1,4 @@
-"""What --notify tells, when, and that its command is never in the way."""
+"""The events that --notify sends, and that its command never blocks the run."""
 
 import errno
 import json
@@ -31,160 +31,224 @@ from tests.support.fakes.common import CapturedOutput
 from tests.support.local.job_control import programs_in
 from tests.support.samples.html_reports import sample_run
 
-ONE = Broker(1, "kafka1")
-DOWN = Outcome(5, "broker 1 is DOWN", "broker-down", ("ssh kafka1 start",), (ONE,))
+BROKER = Broker(1, "kafka1")
+BROKER_DOWN = Outcome(
+    status=5,
+    message="broker 1 is DOWN",
+    code="broker-down",
+    commands=("ssh kafka1 start",),
+    may_be_down=(BROKER,),
+)
 DECLINED = "not-confirmed"
-REASON = Reason("x", "6 under-replicated partitions", code="under-replicated")
+REASON = Reason(key="x", text="6 under-replicated partitions", code="under-replicated")
 
 
-class Heard:
-    """The news of a run, and what was notified of them."""
+class NotificationRecorder:
+    """A notifier on a simulated clock, with the events that it has sent."""
 
     def __init__(self) -> None:
         self.clock = WorldClock()
         self.events: list[Any] = []
         run = sample_run(now=self.clock.now())
-        self.news = Notifier(run, CapturedOutput().put, self._hear, self.clock.now)
+        self.notifier = Notifier(run, CapturedOutput().put, self._record, self.clock.now)
 
-    def _hear(self, event: bytes) -> str:
+    def _record(self, event: bytes) -> str:
         self.events.append(json.loads(event))
         return ""
 
     @property
     def kinds(self) -> list[str]:
-        return [one["event"] for one in self.events]
+        return [event["event"] for event in self.events]
 
-    def enter(self, step: Step, health: Health | None = None) -> None:
+    def enter_step(self, step: Step, health: Health | None = None) -> None:
         """Begin a step of a run over one broker."""
-        now, record = self.clock.now(), Record(ONE, State.RESTARTING)
+        now = self.clock.now()
+        record = Record(BROKER, State.RESTARTING)
         reasons = (REASON,) if health is Health.UNHEALTHY else ()
-        self.news.take(
-            Progress(now, now, (record,), step, now, (ONE,), health=health, reasons=reasons)
+        self.notifier.take(
+            Progress(
+                now=now,
+                began=now,
+                records=(record,),
+                step=step,
+                step_began=now,
+                brokers=(BROKER,),
+                health=health,
+                reasons=reasons,
+            )
         )
 
     def warn(self, text: str, code: str = "no-metrics", level: Level = Level.WARNING) -> None:
-        self.news.take(Entry(datetime.now(timezone.utc), level, str(ONE), text, code=code))
+        self.notifier.take(Entry(datetime.now(timezone.utc), level, str(BROKER), text, code=code))
 
-    def pass_by(self, seconds: int) -> None:
-        """Let time pass, in which the news are looked at each second."""
+    def advance(self, seconds: int) -> None:
+        """Advance the clock, and let the notifier check for due events every second."""
         for _ in range(seconds):
             self.clock.sleep(1)
-            self.news.idle()
+            self.notifier.idle()
 
 
 @pytest.fixture
-def heard() -> Heard:
-    return Heard()
+def notifications() -> NotificationRecorder:
+    return NotificationRecorder()
 
 
-def test_begin_and_end_events_are_sent_once(heard: Heard) -> None:
-    heard.enter(Step.PREPARING)
-    assert heard.kinds == []
-    heard.enter(Step.WAITING)
-    heard.enter(Step.STOPPING)
-    heard.news.take(DOWN)
-    heard.warn("broker 1 is DOWN", level=Level.ERROR)  # the last line of the run
-    heard.pass_by(1)
-    begin, end = heard.events
-    assert begin["text"] == "main/us-east: the rolling restart of 1 broker has started"
-    assert (end["event"], end["status"], end["code"]) == ("end", 5, "broker-down")
-    assert end["text"].endswith("the rolling restart exited with code 5: broker 1 is DOWN")
-    assert (end["commands"], end["may_be_down"]) == (["ssh kafka1 start"], [1])
-    for code, told in (("refused", [("end", "refused")]), ("", [("end", None)]), (DECLINED, [])):
-        refused = Heard()
-        refused.news.take(Outcome(3, "no broker was touched", code))
-        assert [(one["event"], one["code"]) for one in refused.events] == told
+def test_begin_and_end_events_are_sent_once(notifications: NotificationRecorder) -> None:
+    notifications.enter_step(Step.PREPARING)
+    assert notifications.kinds == []
+
+    notifications.enter_step(Step.WAITING)
+    notifications.enter_step(Step.STOPPING)
+    notifications.notifier.take(BROKER_DOWN)
+    notifications.warn("broker 1 is DOWN", level=Level.ERROR)  # the last line of the run
+    notifications.advance(seconds=1)
+    begin_event, end_event = notifications.events
+    assert begin_event["text"] == "main/us-east: the rolling restart of 1 broker has started"
+    assert end_event["event"] == "end"
+    assert end_event["status"] == 5
+    assert end_event["code"] == "broker-down"
+    assert end_event["text"].endswith("the rolling restart exited with code 5: broker 1 is DOWN")
+    assert end_event["commands"] == ["ssh kafka1 start"]
+    assert end_event["may_be_down"] == [1]
 
 
-def test_command_that_the_screen_shows_unmasked_is_masked_in_a_warning(heard: Heard) -> None:
-    heard.enter(Step.WAITING)
-    heard.warn("start it: `TOKEN=hunter2 service kafka start`", code="start-failed")
-    heard.pass_by(1)
-    assert heard.kinds == ["begin", "trouble"] and "hunter2" not in json.dumps(heard.events)
+@pytest.mark.parametrize(
+    ("code", "expected_events"),
+    [("refused", [("end", "refused")]), ("", [("end", None)]), (DECLINED, [])],
+)
+def test_refused_run_sends_an_end_event_unless_the_operator_declined(
+    code: str, expected_events: list[tuple[str, str | None]]
+) -> None:
+    notifications = NotificationRecorder()
+    notifications.notifier.take(Outcome(status=3, message="no broker was touched", code=code))
+    assert [(event["event"], event["code"]) for event in notifications.events] == expected_events
 
 
-def test_secret_in_a_step_is_masked(heard: Heard) -> None:
-    heard.news.take(Outcome(5, "", steps=("1. Start it: ctl start --basic-auth me:hunter2",)))
-    assert heard.events[-1]["steps"] == ["1. Start it: ctl start --basic-auth ***"]
+def test_command_that_the_screen_shows_unmasked_is_masked_in_a_warning(
+    notifications: NotificationRecorder,
+) -> None:
+    notifications.enter_step(Step.WAITING)
+    notifications.warn("start it: `TOKEN=hunter2 service kafka start`", code="start-failed")
+    notifications.advance(seconds=1)
+
+    assert notifications.kinds == ["begin", "trouble"]
+    assert "hunter2" not in json.dumps(notifications.events)
 
 
-def test_run_with_nothing_to_restart_sends_no_begin_event(heard: Heard) -> None:
-    """A command that silences alerts then would hide others."""
-    heard.news.take(Progress(0, 0, (), Step.WAITING))
-    heard.news.take(Outcome(0, "no brokers left to restart", "done"))
-    assert heard.kinds == ["end"]
+def test_secret_in_a_step_is_masked(notifications: NotificationRecorder) -> None:
+    notifications.notifier.take(
+        Outcome(status=5, message="", steps=("1. Start it: ctl start --basic-auth me:hunter2",))
+    )
+    assert notifications.events[-1]["steps"] == ["1. Start it: ctl start --basic-auth ***"]
 
 
-def test_long_wait_is_notified_once() -> None:
-    why = "healthy, 5 min 00 s (not healthy: 6 under-replicated partitions)"
-    for step, health, told in (
-        (Step.WAITING, Health.UNHEALTHY, f"main/us-east: waiting until the cluster is {why}"),
+def test_run_with_nothing_to_restart_sends_no_begin_event(
+    notifications: NotificationRecorder,
+) -> None:
+    """A hook that silences alerts on the begin event would hide unrelated alerts."""
+    notifications.notifier.take(Progress(now=0, began=0, records=(), step=Step.WAITING))
+    notifications.notifier.take(
+        Outcome(status=0, message="no brokers left to restart", code="done")
+    )
+    assert notifications.kinds == ["end"]
+
+
+@pytest.mark.parametrize(
+    ("step", "health", "expected_text"),
+    [
+        (
+            Step.WAITING,
+            Health.UNHEALTHY,
+            "main/us-east: waiting until the cluster is healthy, 5 min 00 s "
+            "(not healthy: 6 under-replicated partitions)",
+        ),
         (Step.WAITING, Health.UNKNOWN, "main/us-east: "),
         (Step.WAITING, Health.HEALTHY, ""),
         (Step.POST_STOP, Health.UNHEALTHY, "main/us-east: "),
         (Step.HELD, Health.HEALTHY, "main/us-east: "),
-        (Step.PAUSED, Health.HEALTHY, ""),  # for as long as --pause says
-    ):
-        heard = Heard()
-        heard.enter(step, health)
-        heard.pass_by(299)
-        assert heard.kinds == ["begin"]
-        heard.pass_by(1000)
-        assert heard.kinds == ["begin", *(["waiting"] if told else [])], (step, health)
-        assert told in heard.events[-1]["text"]
+        (Step.PAUSED, Health.HEALTHY, ""),  # the operator asked for this wait with --pause
+    ],
+)
+def test_long_wait_is_notified_once(step: Step, health: Health, expected_text: str) -> None:
+    notifications = NotificationRecorder()
+    notifications.enter_step(step, health)
+    notifications.advance(seconds=299)  # a wait is notified after 5 minutes
+    assert notifications.kinds == ["begin"]
+
+    notifications.advance(seconds=1000)
+    expected_kinds = ["begin", "waiting"] if expected_text else ["begin"]
+    assert notifications.kinds == expected_kinds
+    assert expected_text in notifications.events[-1]["text"]
 
 
-def test_first_warning_is_sent_at_once_and_later_ones_are_batched(heard: Heard) -> None:
-    heard.warn("before the run")
-    heard.enter(Step.STARTING)
-    heard.warn("no trouble", level=Level.STEP)
-    heard.pass_by(5)
-    assert heard.kinds == ["begin"]
-    heard.warn("first")
-    heard.pass_by(1)
-    assert heard.events[-1]["text"] == "main/us-east: broker 1 (kafka1): first"
+def test_first_warning_is_sent_at_once_and_later_ones_are_batched(
+    notifications: NotificationRecorder,
+) -> None:
+    notifications.warn("before the run")
+    notifications.enter_step(Step.STARTING)
+    notifications.warn("no trouble", level=Level.STEP)
+    notifications.advance(seconds=5)
+    assert notifications.kinds == ["begin"]
+
+    notifications.warn("first")
+    notifications.advance(seconds=1)
+    assert notifications.events[-1]["text"] == "main/us-east: broker 1 (kafka1): first"
+
     for number in range(MAX_LISTED + 5):
-        heard.warn(f"more {number}")
-    heard.pass_by(58)
-    assert heard.kinds == ["begin", "trouble"]
-    heard.pass_by(2)
-    last = heard.events[-1]
-    assert (
-        last["text"].endswith(f"more 0 (and {MAX_LISTED + 4} more)")
-        and len(last["warnings"]) == MAX_LISTED
+        notifications.warn(f"more {number}")
+    notifications.advance(seconds=58)  # at most one trouble event is sent per minute
+    assert notifications.kinds == ["begin", "trouble"]
+
+    notifications.advance(seconds=2)
+    last_event = notifications.events[-1]
+    assert last_event["text"].endswith(f"more 0 (and {MAX_LISTED + 4} more)")
+    assert len(last_event["warnings"]) == MAX_LISTED
+    assert notifications.kinds == ["begin", "trouble", "trouble"]
+
+
+def test_events_contain_no_secrets_or_control_characters(
+    notifications: NotificationRecorder,
+) -> None:
+    notifications.enter_step(Step.STARTING)
+    notifications.warn("password=hunter2 no\x1b[2J\x07\nentry")
+    notifications.notifier.take(
+        Outcome(
+            status=4,
+            message="--token hunter2 no\x1b[2J",
+            code="x",
+            commands=("run --password hunter2",),
+        )
     )
-    assert heard.kinds == ["begin", "trouble", "trouble"]
+    assert notifications.kinds == ["begin", "end"]  # the end event includes pending warnings
+    assert "hunter2" not in json.dumps(notifications.events)
 
-
-def test_events_contain_no_secrets_or_control_characters(heard: Heard) -> None:
-    heard.enter(Step.STARTING)
-    heard.warn("password=hunter2 no\x1b[2J\x07\nentry")
-    heard.news.take(Outcome(4, "--token hunter2 no\x1b[2J", "x", ("run --password hunter2",)))
-    assert heard.kinds == ["begin", "end"]  # trouble right before the end is told with it
-    assert "hunter2" not in json.dumps(heard.events)
-    (warning,) = heard.events[-1]["warnings"]
-    assert (warning["text"], warning["code"]) == ("password=*** no?[2J? entry", "no-metrics")
-    assert heard.events[-1]["text"].endswith("with code 4: --token *** no?[2J")
+    (warning,) = notifications.events[-1]["warnings"]
+    assert warning["text"] == "password=*** no?[2J? entry"
+    assert warning["code"] == "no-metrics"
+    assert notifications.events[-1]["text"].endswith("with code 4: --token *** no?[2J")
 
 
 def test_notify_failure_is_reported_once_and_triggers_no_event() -> None:
     writer = CapturedOutput()
     report = Report(writer)
-    calls: list[Any] = []
+    events: list[Any] = []
 
-    def call(event: bytes) -> str:
-        calls.append(json.loads(event))
+    def failing_command(event: bytes) -> str:
+        events.append(json.loads(event))
         return "the command exited with code 22"
 
     now = WorldClock().now
-    notifier = Notifier(sample_run(), report.warn, call, now)
+    notifier = Notifier(sample_run(), report.warn, failing_command, now)
     report.subscribers.append(notifier)
-    report.progress(Progress(0, 0, (Record(ONE),), Step.WAITING, now()))
-    notifier.flush(10)
-    report.end(Outcome(0, "all is well", "done"))
-    assert [(one["event"], one["warnings"]) for one in calls] == [("begin", []), ("end", [])]
-    told = [line for line in writer.errors if "--notify" in line]
-    assert len(told) == 1 and "exited with code 22. The run continues" in told[0]
+    report.progress(
+        Progress(now=0, began=0, records=(Record(BROKER),), step=Step.WAITING, step_began=now())
+    )
+    notifier.flush(timeout=10)
+    report.end(Outcome(status=0, message="all is well", code="done"))
+    assert [(event["event"], event["warnings"]) for event in events] == [("begin", []), ("end", [])]
+    notify_errors = [error for error in writer.errors if "--notify" in error]
+    assert len(notify_errors) == 1
+    assert "exited with code 22. The run continues" in notify_errors[0]
 
 
 def test_hung_notify_command_does_not_delay_the_recovery_commands(
@@ -192,45 +256,52 @@ def test_hung_notify_command_does_not_delay_the_recovery_commands(
 ) -> None:
     writer = CapturedOutput()
     report = Report(writer)
-    may_end, ended = threading.Event(), list[bytes]()
+    may_exit = threading.Event()
+    delivered_events = list[bytes]()
 
     def hang(event: bytes) -> str:
-        may_end.wait(30)
-        ended.append(event)
+        may_exit.wait(30)
+        delivered_events.append(event)
         return "it failed"
 
     notifier = Notifier(sample_run(), report.warn, hang, WorldClock().now)
     report.subscribers.append(notifier)
-    began = time.monotonic()
-    report.end(DOWN)
-    assert time.monotonic() - began < 10  # if all were well, it would be 12 s
-    assert ended == [] and writer.errors[-1] == "ssh kafka1 start\n"
-    threading.Timer(0.05, may_end.set).start()
-    report.close(commands=DOWN.commands)
-    assert len(ended) == 1 and writer.errors[-1] == "ssh kafka1 start\n"
-    said = capfd.readouterr().err.splitlines()
-    assert "--notify: it failed [notify-failed]" in said[0] and said[1:] == ["ssh kafka1 start"]
+    started_at = time.monotonic()
+    report.end(BROKER_DOWN)
+    assert time.monotonic() - started_at < 10  # a successful run would wait 12 s
+    assert delivered_events == []
+    assert writer.errors[-1] == "ssh kafka1 start\n"
+    threading.Timer(0.05, may_exit.set).start()
+    report.close(commands=BROKER_DOWN.commands)
+    assert len(delivered_events) == 1
+    assert writer.errors[-1] == "ssh kafka1 start\n"
+    stderr_lines = capfd.readouterr().err.splitlines()
+    assert "--notify: it failed [notify-failed]" in stderr_lines[0]
+    assert stderr_lines[1:] == ["ssh kafka1 start"]
 
 
 @pytest.fixture
-def run(tmp_path: Path) -> Callable[..., str]:
-    """Run a command line with an event on its standard input, in a folder of its own."""
+def run_hook(tmp_path: Path) -> Callable[..., str]:
+    """Run a command line with an event on its standard input, in a temporary directory."""
 
-    def call(line: str, limit_s: float = 60, event: bytes = b"{}") -> str:
-        return run_command(line, str(tmp_path), event, limit_s)
+    def call(command: str, limit_s: float = 60, event: bytes = b"{}") -> str:
+        return run_command(command, str(tmp_path), event, limit_s)
 
     return call
 
 
-def test_shell_command_gets_the_event_on_stdin(run: Callable[..., str], tmp_path: Path) -> None:
+def test_shell_command_gets_the_event_on_stdin(
+    run_hook: Callable[..., str], tmp_path: Path
+) -> None:
     event = b'{"text": "%s"}' % (b"x" * 200_000)
-    assert run('cat | tee one > "./t w o" ; ps -o sid= -p $$ > sid', event=event) == ""
+
+    assert run_hook('cat | tee one > "./t w o" ; ps -o sid= -p $$ > sid', event=event) == ""
     assert (tmp_path / "one").read_bytes() == (tmp_path / "t w o").read_bytes() == event
-    assert int((tmp_path / "sid").read_text()) != os.getsid(0)
+    assert int((tmp_path / "sid").read_text()) != os.getsid(0)  # it runs in its own session
 
 
-def test_failure_includes_the_last_output(run: Callable[..., str], tmp_path: Path) -> None:
-    for line, wrong in {
+def test_failure_includes_the_last_output(run_hook: Callable[..., str], tmp_path: Path) -> None:
+    for command, expected_problem in {
         "true": "",
         "exec >&- 2>&-; sleep 0.3": "",
         "yes | head -c 3000000": "",
@@ -239,43 +310,50 @@ def test_failure_includes_the_last_output(run: Callable[..., str], tmp_path: Pat
         "echo one; echo --token hunter2 >&2; false": "code 1, and printed: one | --token ***",
         "no-such-command-here": "exited with code 127, and printed: ",
     }.items():
-        began = time.monotonic()
-        said = run(line)
-        assert wrong in said and bool(said) == bool(wrong), line
-        assert time.monotonic() - began < 25
-    for process in programs_in(tmp_path):  # the sleep that went on
+        started_at = time.monotonic()
+        problem = run_hook(command)
+        assert expected_problem in problem, command
+        assert bool(problem) == bool(expected_problem), command
+        assert time.monotonic() - started_at < 25
+
+    for process in programs_in(tmp_path):  # the background sleep is still running
         os.kill(process, signal.SIGKILL)
-    assert run_command("true", "", b"") == ""  # the folder of the run was removed
-    why = "the command could not be run: No such file or directory"
-    assert run_command("true", f"{tmp_path}/none", b"") == why
+    assert run_command("true", directory="", event=b"") == ""  # the working directory is gone
+
+    expected_problem = "the command could not be run: No such file or directory"
+    assert run_command("true", f"{tmp_path}/none", b"") == expected_problem
 
 
+@pytest.mark.parametrize(
+    "command", ["sleep 60", "yes", "sleep 60 | cat", "exec >&- 2>&-; sleep 60"]
+)
 def test_a_command_that_hangs_is_killed_with_its_children(
-    run: Callable[..., str], tmp_path: Path
+    run_hook: Callable[..., str], tmp_path: Path, command: str
 ) -> None:
-    for line in ("sleep 60", "yes", "sleep 60 | cat", "exec >&- 2>&-; sleep 60"):
-        said = run(line, 0.2)
-        assert said.startswith("the command was still running after 0.2 s, and was killed"), line
-        began = time.monotonic()
-        while programs_in(tmp_path):
-            assert time.monotonic() - began < 10, line
-            time.sleep(0.01)
+    problem = run_hook(command, limit_s=0.2)
+    assert problem.startswith("the command was still running after 0.2 s, and was killed")
+
+    started_at = time.monotonic()
+    while programs_in(tmp_path):
+        assert time.monotonic() - started_at < 10, command
+        time.sleep(0.01)
 
 
 def test_unkillable_command_is_reported_as_still_running(
-    run: Callable[..., str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    run_hook: Callable[..., str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As one that the shell has replaced itself with, and that runs as root: `sudo notify`."""
+    """This happens if the shell execs a command that runs as root, such as `sudo notify`."""
 
     def refuse(_group: int, _number: int) -> None:
         raise PermissionError(errno.EPERM, "Operation not permitted")
 
     with monkeypatch.context() as patched:
         patched.setattr(os, "killpg", refuse)
-        said = run("echo $$ > pid; exec sleep 60", 0.5)
+        problem = run_hook("echo $$ > pid; exec sleep 60", limit_s=0.5)
     os.killpg(int((tmp_path / "pid").read_text()), signal.SIGKILL)
     assert (
-        said == "the command was still running after 0.5 s, and this user is not allowed to kill it"
+        problem
+        == "the command was still running after 0.5 s, and this user is not allowed to kill it"
     )
 
 
@@ -287,24 +365,30 @@ def test_an_unexpected_error_causes_one_warning() -> None:
     notifier = Notifier(
         sample_run(), lambda text, code: warnings.append((text, code)), call, WorldClock().now
     )
-    notifier.put(DOWN)
-    notifier.put(DOWN)
-    notifier.flush(60)
+    notifier.put(BROKER_DOWN)
+    notifier.put(BROKER_DOWN)
+    notifier.flush(timeout=60)
     [(text, code)] = warnings
     assert text.startswith("--notify: a notification was not sent (AttributeError: bug)")
     assert code == "notify-failed"
 
 
 def test_output_is_masked_before_it_is_truncated() -> None:
-    line = f"printf 'password=open-sesame %0{MAX_TEXT - 10}d' 0; exit 1"
-    for problem in run_command(line, "", b""), run_check_command(line, "", 10.0):
-        assert "000" in problem and "sesame" not in problem
+    # The padding is so long that truncation alone would drop `password=` and keep the secret.
+    command = f"printf 'password=open-sesame %0{MAX_TEXT - 10}d' 0; exit 1"
+    for problem in (
+        run_command(command, directory="", event=b""),
+        run_check_command(command, directory="", limit_s=10.0),
+    ):
+        assert "000" in problem
+        assert "sesame" not in problem
 
 
 def test_a_warning_is_masked_before_it_is_shortened() -> None:
-    heard = Heard()
-    heard.enter(Step.WAITING)
-    heard.warn(f"password='open sesame {'x' * MAX_TEXT}'")
-    heard.news.take(DOWN)
-    assert any(event["warnings"] for event in heard.events)
-    assert "sesame" not in json.dumps(heard.events)
+    notifications = NotificationRecorder()
+    notifications.enter_step(Step.WAITING)
+    notifications.warn(f"password='open sesame {'x' * MAX_TEXT}'")
+    notifications.notifier.take(BROKER_DOWN)
+
+    assert any(event["warnings"] for event in notifications.events)
+    assert "sesame" not in json.dumps(notifications.events)

@@ -10,16 +10,16 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal import plan
 from kafka_rolling_restart.roll.findings import list_problems
 
-BROKERS = {number: Broker(number, f"kafka{number}") for number in range(1, 1001)}
+BROKERS = {broker_id: Broker(broker_id, f"kafka{broker_id}") for broker_id in range(1, 1001)}
 
 
 def test_thousand_brokers_with_their_own_values_take_a_few_lines():
     def changes(broker):
         listeners = (f"A://{broker.host}:9092", f"A://{broker.host}:9099")
         yield Change("advertised.listeners", *listeners)
-        yield Change("broker.rack", "a", f"rack{broker.id}")
+        yield Change("broker.rack", old="a", new=f"rack{broker.id}")
         if broker.id == 7:
-            yield Change("num.io.threads", "3", "6")
+            yield Change("num.io.threads", old="3", new="6")
 
     groups = group_changes(
         Record(broker, changes=tuple(changes(broker))) for broker in BROKERS.values()
@@ -30,22 +30,25 @@ def test_thousand_brokers_with_their_own_values_take_a_few_lines():
     ]
 
 
-class Entries(list):
+class EntryRecorder(list):
     def put(self, item):
         if isinstance(item, Entry):
             self.append(item)
 
 
 def test_shared_warning_is_shown_once_and_no_secret_is_shown():
-    report = Report(entries := Entries())
+    entries = EntryRecorder()
+    report = Report(entries)
     report.say("a long line", brief=Brief("Commands", "stop --token hunter2"))
     report.say("NOTE: a note", code="no-guard")
     problems = {
-        number: [Problem(f"kafka{number} is full", "disk-nearly-full")] for number in (1, 2, 3)
+        broker_id: [Problem(f"kafka{broker_id} is full", "disk-nearly-full")]
+        for broker_id in (1, 2, 3)
     }
-    for problem, about, brief in list_problems(BROKERS, problems):
-        report.warn(problem.text, about, code=problem.code, brief=brief)
+    for problem, subject, brief in list_problems(BROKERS, problems):
+        report.warn(problem.text, subject, code=problem.code, brief=brief)
     lines = [line.plain for line in (*plan.summary(entries, 80), *plan.sections(entries, 80))]
+
     assert lines == [
         "Commands  stop --token ***",
         "Notes",
@@ -58,10 +61,14 @@ def test_shared_warning_is_shown_once_and_no_secret_is_shown():
 
 
 def test_one_brokers_wrong_port_stands_out():
-    def record(number):
-        old = f"A://127.0.0.{number}:9092"
-        new = f"{old},B://127.0.0.{number}:{9903 if number == 4 else 9093}"
-        return Record(BROKERS[number], changes=(Change("advertised.listeners", old, new),))
+    def record(broker_id):
+        old_listeners = f"A://127.0.0.{broker_id}:9092"
+        port = 9903 if broker_id == 4 else 9093
+        new_listeners = f"{old_listeners},B://127.0.0.{broker_id}:{port}"
+        return Record(
+            BROKERS[broker_id],
+            changes=(Change("advertised.listeners", old_listeners, new_listeners),),
+        )
 
     groups = group_changes(map(record, range(1, 7)))
     assert [group.nodes for group in groups] == ["brokers 1-3, 5, 6", "broker 4"]

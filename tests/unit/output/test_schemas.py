@@ -11,19 +11,20 @@ import pytest
 from kafka_rolling_restart import __version__
 from tests.support.readers.json_report import HEALTH_VALIDATOR, VALIDATOR
 
-STORED = Path(__file__).parents[2] / "support" / "samples" / "reports"
+STORED_REPORTS = Path(__file__).parents[2] / "support" / "samples" / "reports"
 VALIDATORS = {"report": VALIDATOR, "health": HEALTH_VALIDATOR}
 
 
-@pytest.mark.parametrize("path", sorted(STORED.glob("*.json")), ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", sorted(STORED_REPORTS.glob("*.json")), ids=lambda path: path.stem)
 def test_report_of_a_release_matches_the_schema(path: Path) -> None:
     kind, _, release = path.stem.partition("-")
     report = json.loads(path.read_text(encoding="utf-8"))
     assert report["tool"] == release
+
     VALIDATORS[kind].validate(report)
 
 
 @pytest.mark.parametrize("kind", VALIDATORS)
 def test_this_release_has_a_stored_report(kind: str) -> None:
     feature_release = __version__.rpartition(".")[0]
-    assert list(STORED.glob(f"{kind}-{feature_release}.*.json"))
+    assert list(STORED_REPORTS.glob(f"{kind}-{feature_release}.*.json"))

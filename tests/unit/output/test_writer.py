@@ -1,4 +1,4 @@
-"""The thread that hands items to a sink, and calls it while there are none."""
+"""The writer thread passes items to a sink, and ticks the sink while the queue is empty."""
 
 import threading
 import time
@@ -6,12 +6,12 @@ import time
 from kafka_rolling_restart.output.writer import Sink, Writer
 
 
-class Ticking(Sink):
-    """For a second, wants each tick at once, and queues an item at every other one."""
+class BusyTickingSink(Sink):
+    """For one second, requests ticks without delay, and queues an item on every second tick."""
 
     def __init__(self) -> None:
         self.ticks = 0
-        self.until = time.monotonic() + 1
+        self.deadline = time.monotonic() + 1
         self.done = threading.Event()
         self.writer: Writer | None = None
 
@@ -24,14 +24,15 @@ class Ticking(Sink):
 
     def idle(self) -> None:
         self.ticks += 1
-        if time.monotonic() > self.until:
+        if time.monotonic() > self.deadline:
             self.done.set()
         elif self.writer and self.ticks % 2:
             self.writer.put("item")
 
 
 def test_ticks_continue_if_one_is_due_right_after_an_item() -> None:
-    sink = Ticking()
+    sink = BusyTickingSink()
     sink.writer = Writer(sink)
     sink.writer.put("item")
+
     assert sink.done.wait(60), f"the thread hangs after {sink.ticks} ticks"
