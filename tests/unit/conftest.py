@@ -1,4 +1,4 @@
-"""What holds for all unit tests: they do not depend on who runs them, and none of them waits."""
+"""Fixtures that isolate every unit test from the user's environment and forbid long sleeps."""
 
 import os
 import re
@@ -14,32 +14,37 @@ from tests.support.worlds.instant_zookeeper import instant_zookeeper
 
 __all__ = ["task_directory", "instant_zookeeper"]  # fixtures that any unit test may request
 
-KEPT = re.compile(r"PATH|TMPDIR|(COV|PYTEST)_\w+")  # variables that say how to run the tests
+# These environment variables configure the test run, so they are kept.
+INHERITED_VARIABLES = re.compile(r"PATH|TMPDIR|(COV|PYTEST)_\w+")
 
 
 @pytest.fixture(scope="package", autouse=True)
-def same_for_everybody(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Run the tests with an empty home folder, in English, in UTC and with the usual umask.
+def isolated_environment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Run the tests with an empty home directory, the C locale, UTC and a umask of 022.
 
-    ssh takes the home folder from passwd, so here it reads no configuration unless -F names one.
+    ssh finds the home directory through passwd instead of HOME. A wrapper therefore keeps ssh
+    from reading any configuration file, unless a test passes one with -F.
     """
-    folder = tmp_path_factory.mktemp("surroundings")
-    (folder / "home/.ssh").mkdir(parents=True)
-    variables = {name: value for name, value in os.environ.items() if KEPT.fullmatch(name)}
+    directory = tmp_path_factory.mktemp("surroundings")
+    (directory / "home/.ssh").mkdir(parents=True)
+    variables = {
+        name: value for name, value in os.environ.items() if INHERITED_VARIABLES.fullmatch(name)
+    }
     if ssh := shutil.which("ssh"):
-        (folder / "ssh").write_text(f'#!/bin/sh\nexec {ssh} -F none "$@"\n')
-        (folder / "ssh").chmod(0o755)
-        variables["PATH"] = f"{folder}:{variables['PATH']}"
-    variables |= {"HOME": str(folder / "home"), "LANG": "C.UTF-8", "TERM": "xterm", "TZ": "UTC"}
-    before, umask = dict(os.environ), os.umask(0o022)
+        (directory / "ssh").write_text(f'#!/bin/sh\nexec {ssh} -F none "$@"\n')
+        (directory / "ssh").chmod(0o755)
+        variables["PATH"] = f"{directory}:{variables['PATH']}"
+    variables |= {"HOME": str(directory / "home"), "LANG": "C.UTF-8", "TERM": "xterm", "TZ": "UTC"}
+    original_environment = dict(os.environ)
+    original_umask = os.umask(0o022)
     set_environment(variables)
     yield
-    set_environment(before)
-    os.umask(umask)
+    set_environment(original_environment)
+    os.umask(original_umask)
 
 
 def set_environment(variables: Mapping[str, str]) -> None:
-    """Replace all variables of this process."""
+    """Replace all environment variables of this process."""
     os.environ.clear()
     os.environ.update(variables)
     time.tzset()
@@ -52,7 +57,7 @@ def sleeps() -> Sleeps:
 
 @pytest.fixture(autouse=True)
 def no_long_sleep(sleeps: Sleeps) -> Iterator[None]:
-    """Fail a test that sleeps instead of being handed a clock."""
+    """Fail a test that sleeps for a long time instead of using a simulated clock."""
     sleeps.begin()
     yield
     sleeps.check()

@@ -1,4 +1,4 @@
-"""Several works at the same time, each with a thread of its own."""
+"""The real clock runs workers concurrently, each on its own thread."""
 
 import os
 import signal
@@ -15,105 +15,126 @@ from kafka_rolling_restart.errors import Interrupted
 from kafka_rolling_restart.parallel import call_in_thread
 
 
-def sleeping(clock: Clock, name: str, seconds: float) -> str:
+def sleep_then_upper_case(clock: Clock, name: str, seconds: float) -> str:
     clock.sleep(seconds)
     return name.upper()
 
 
-def failing(error: BaseException) -> str:
+def raise_error(error: BaseException) -> str:
     raise error
 
 
 def test_hanging_worker_does_not_block_the_others() -> None:
-    clock, until, told = Clock(), threading.Event(), list[str]()
+    clock = Clock()
+    other_worker_finished = threading.Event()
+    events: list[str] = []
 
     def hang() -> None:
-        until.wait(20)  # a host that does not answer
-        told.append("hung")
+        other_worker_finished.wait(timeout=20)  # simulates a host that does not respond
+        events.append("hung")
 
-    def go_on() -> None:
+    def finish_quickly() -> None:
         clock.sleep(0.02)
-        told.append("went on")
-        until.set()
+        events.append("went on")
+        other_worker_finished.set()
 
-    clock.concurrently({"a": hang, "b": go_on})
-    assert told == ["went on", "hung"]
+    clock.concurrently({"a": hang, "b": finish_quickly})
+
+    assert events == ["went on", "hung"]
 
 
 def test_each_worker_keeps_its_own_result_or_exception() -> None:
-    began = time.monotonic()
+    started_at = time.monotonic()
     clock = Clock()
-    ended = clock.concurrently(
-        {"a": partial(sleeping, clock, "a", 0.1), "b": partial(failing, ValueError("no"))}
+    results = clock.concurrently(
+        {
+            "a": partial(sleep_then_upper_case, clock, "a", seconds=0.1),
+            "b": partial(raise_error, ValueError("no")),
+        }
     )
-    assert ended["a"]() == "A" and time.monotonic() - began >= 0.1
+    assert results["a"]() == "A"
+    assert time.monotonic() - started_at >= 0.1
+
     with pytest.raises(ValueError, match="no"):
-        ended["b"]()
+        results["b"]()
 
 
 def test_repeating_call_stops_when_its_block_exits() -> None:
-    heard, three = list[float](), threading.Event()
+    call_times: list[float] = []
+    called_three_times = threading.Event()
 
-    def hear(seconds: float) -> None:
-        heard.append(seconds)
-        if len(heard) >= 3:
-            three.set()
+    def record_call(seconds: float) -> None:
+        call_times.append(seconds)
+        if len(call_times) >= 3:
+            called_three_times.set()
 
-    with Clock().repeating(0.01, hear):
-        assert three.wait(30)
-    count = len(heard)
-    threading.Event().wait(0.1)
-    assert heard == sorted(heard) and len(heard) <= count + 1
+    with Clock().repeating(every=0.01, call=record_call):
+        assert called_three_times.wait(timeout=30)
+    count_at_exit = len(call_times)
+    threading.Event().wait(timeout=0.1)
+
+    assert call_times == sorted(call_times)
+    assert len(call_times) <= count_at_exit + 1  # one call may already have been in progress
 
 
 def test_signal_cancels_workers_at_next_sleep() -> None:
-    clock, told, returned = Clock(), list[str](), threading.Event()
+    clock = Clock()
+    events: list[str] = []
+    unblock_worker = threading.Event()
 
-    def telling() -> None:
-        told.append("began")
+    def blocking_worker() -> None:
+        events.append("began")
         threading.Timer(0.02, partial(os.kill, os.getpid(), signal.SIGUSR1)).start()
-        returned.wait(20)  # such as a task of a user
+        unblock_worker.wait(timeout=20)  # simulates a long-running user task
         clock.sleep(0)
-        told.append("went on")
+        events.append("went on")
 
     def interrupt(number: int, _frame: object) -> None:
         raise Interrupted(number, "SIGUSR1")
 
-    before = signal.signal(signal.SIGUSR1, interrupt)
+    original_handler = signal.signal(signal.SIGUSR1, interrupt)
     try:
-        began = time.monotonic()
+        started_at = time.monotonic()
         with pytest.raises(Interrupted):
-            clock.concurrently({"a": telling, "b": partial(sleeping, clock, "b", 20.0)})
-        assert time.monotonic() - began < 10
+            clock.concurrently(
+                {
+                    "a": blocking_worker,
+                    "b": partial(sleep_then_upper_case, clock, "b", seconds=20.0),
+                }
+            )
+        assert time.monotonic() - started_at < 10
     finally:
-        returned.set()
-        signal.signal(signal.SIGUSR1, before)
+        unblock_worker.set()
+        signal.signal(signal.SIGUSR1, original_handler)
     time.sleep(0.1)
-    assert told == ["began"]
+
+    assert events == ["began"]
 
 
 def test_no_worker_runs_if_threads_cannot_be_created() -> None:
-    told: list[str] = []
+    events: list[str] = []
 
-    usual = threading.stack_size(1 << 46)  # no system gives a thread so much
+    original_stack_size = threading.stack_size(1 << 46)  # 64 TiB, which cannot be allocated
     try:
         with pytest.raises(RuntimeError):
-            Clock().concurrently({one: partial(told.append, one) for one in ("a", "b")})
+            Clock().concurrently({name: partial(events.append, name) for name in ("a", "b")})
     finally:
-        threading.stack_size(usual)
-    assert told == []
+        threading.stack_size(original_stack_size)
+
+    assert events == []
 
 
 def test_cancelling_workers_does_not_affect_other_sleeping_threads() -> None:
-    """Such as one that starts what is down at a defect, or reads metrics for the last look."""
+    """Later threads must still work, to start stopped brokers or to read the final metrics."""
     clock = Clock()
     with pytest.raises(ZeroDivisionError):
-        clock.concurrently(Failing({"a": time.monotonic}))
-    call_in_thread(partial(clock.sleep, 0.01))
+        clock.concurrently(BrokenWorkerMap({"a": time.monotonic}))
+
+    call_in_thread(partial(clock.sleep, 0.01))  # must not raise
 
 
-class Failing(dict[str, Callable[[], float]]):
-    """Works with a defect, which is raised on the main thread."""
+class BrokenWorkerMap(dict[str, Callable[[], float]]):
+    """A mapping of workers that raises an internal error on the main thread."""
 
     def items(self) -> Any:
         raise ZeroDivisionError

@@ -1,4 +1,4 @@
-"""What the exhaustive schedules go through, and that a run goes on where it was cut off."""
+"""The exhaustive search covers every kind of fault, and resumes after an interruption."""
 
 import json
 from pathlib import Path
@@ -31,60 +31,77 @@ from tests.tools.exhaustive import (
 
 
 @pytest.mark.parametrize("plan", PLANS, ids=lambda plan: plan.name)
-def test_every_fault_kind_is_covered_at_every_step_and_in_every_pair(plan: Plan) -> None:
-    faults = [one for one in mishaps(plan) if isinstance(one, Fault)]
-    moments = {(one.after_stop, one.delay_s) for one in faults}
+def test_every_fault_kind_is_covered_at_every_step(plan: Plan) -> None:
+    faults = [event for event in mishaps(plan) if isinstance(event, Fault)]
+    fault_times = {(fault.after_stop, fault.delay_s) for fault in faults}
     assert len(set(mishaps(plan))) == len(mishaps(plan))
-    assert len(moments) == 9
+    assert len(fault_times) == 9  # one before the first stop, and four after each of two stops
+
     for kind in KINDS[plan.schedule.registry]:
-        assert {(one.after_stop, one.delay_s) for one in faults if one.kind is kind} == moments
-    every = [frozenset(some) for some in choices(plan)]
-    assert len(every) == len(set(every)) == count(plan)
-    assert {len(some) for some in every} == {1, 2}
+        faults_of_kind = [fault for fault in faults if fault.kind is kind]
+        assert {(fault.after_stop, fault.delay_s) for fault in faults_of_kind} == fault_times
+
+
+@pytest.mark.parametrize("plan", PLANS, ids=lambda plan: plan.name)
+def test_batches_cover_every_single_fault_and_every_pair(plan: Plan) -> None:
+    combinations = [frozenset(events) for events in choices(plan)]
+    assert len(combinations) == len(set(combinations)) == count(plan)
+    assert {len(events) for events in combinations} == {1, 2}
+
+    # The combinations are distributed round-robin. Check the first two batches and the last.
     for number in (0, 1, parts(plan) - 1):
-        met = [{*one.faults, *one.signals} for one in worlds_of(Batch(plan.name, number))]
-        assert met == every[number :: parts(plan)] and len(met) <= BATCH
+        batch_events = [
+            {*schedule.faults, *schedule.signals}
+            for schedule in worlds_of(Batch(plan.name, number))
+        ]
+        assert batch_events == combinations[number :: parts(plan)]
+        assert len(batch_events) <= BATCH
 
 
 def test_every_fault_kind_is_in_a_plan_or_explicitly_excluded() -> None:
-    left_out = {
-        FaultKind.STARTED_EXTERNALLY,  # a start by somebody else does what ours does
-        FaultKind.SSH_TIMES_OUT,  # as SSH, but slower
-        FaultKind.HOST_QUERY_LOST,  # it matters if nodes share a machine
-        FaultKind.THREADS_EXHAUSTED,  # this machine, and no fault of the cluster
-        FaultKind.REPORT_WRITE_BLOCKS,  # as PAUSED, at another moment
-        FaultKind.CHECK_COMMAND_FAILS,  # one more thing that a health check asks for
-        FaultKind.PROXY_GARBAGE,  # as PROXY_DOWN, to whoever reads it
+    excluded_kinds = {
+        FaultKind.STARTED_EXTERNALLY,  # has the same effect as the tool's own start command
+        FaultKind.SSH_TIMES_OUT,  # is a slower form of SSH_REFUSED
+        FaultKind.HOST_QUERY_LOST,  # matters only if nodes share a machine
+        FaultKind.THREADS_EXHAUSTED,  # affects the tool's machine, not the cluster
+        FaultKind.REPORT_WRITE_BLOCKS,  # is equivalent to TOOL_SUSPENDED at a different time
+        FaultKind.CHECK_COMMAND_FAILS,  # is just another way for a health check to fail
+        FaultKind.PROXY_GARBAGE,  # has the same effect on the tool as PROXY_DOWN
     }
-    met = {kind for kinds in KINDS.values() for kind in kinds}
-    assert met | left_out == set(FaultKind)
-    assert not met & left_out
+    covered_kinds = {kind for kinds in KINDS.values() for kind in kinds}
+
+    assert covered_kinds | excluded_kinds == set(FaultKind)
+    assert not covered_kinds & excluded_kinds
 
 
-def test_a_world_that_is_printed_can_be_replayed() -> None:
-    fault, signal = (
-        Fault(FaultKind.QUORUM_LOST, node_index=None, after_stop=1, delay_s=2.0, duration_s=3.0),
-        Signal(after_stop=1, delay_s=2.0, kill=True),
-    )
+def test_printed_schedule_can_be_parsed_for_a_replay() -> None:
+    fault = Fault(FaultKind.QUORUM_LOST, node_index=None, after_stop=1, delay_s=2.0, duration_s=3.0)
+    signal = Signal(after_stop=1, delay_s=2.0, kill=True)
     schedule = Schedule(
         brokers=(BrokerBehaviour(start_attempts=(CommandBehaviour(),)),),
         faults=(fault,),
         signals=(signal,),
     )
+
     assert read_back(repr(schedule)) == schedule
 
 
 def test_interrupted_run_resumes_and_reports_earlier_failures(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    every = [one.key for one in batches(PLANS)]
-    assert len(set(every)) == len(every)
-    done = [{"batch": key, "worlds": 1, "broken": [["has_no_defect", "-"]]} for key in every]
+    batch_keys = [batch.key for batch in batches(PLANS)]
+    assert len(set(batch_keys)) == len(batch_keys)
+    results = [
+        {"batch": key, "worlds": 1, "broken": [["has_no_defect", "-"]]} for key in batch_keys
+    ]
     file = tmp_path / "done.jsonl"
-    lines = "".join(f"{json.dumps(one)}\n" for one in done)
-    file.write_text(f"{lines}{lines[:20]}", encoding="utf-8")
+    lines = "".join(f"{json.dumps(result)}\n" for result in results)
+    truncated_line = lines[:20]
+    file.write_text(lines + truncated_line, encoding="utf-8")
+
     assert main([str(tmp_path)]) == 1
     assert file.read_text(encoding="utf-8") == lines
-    said = capsys.readouterr().out
-    assert f"0 batches left, {len(every)} done before" in said
-    assert f"has_no_defect: {len(every)}" in said
+
+    output = capsys.readouterr().out
+    assert f"0 batches left, {len(batch_keys)} done before" in output
+    assert f"has_no_defect: {len(batch_keys)}" in output

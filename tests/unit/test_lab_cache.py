@@ -1,48 +1,58 @@
-"""The one lab that a worker has: healed after each test, or booted anew."""
+"""Each pytest worker caches one Kafka lab, which is reset between tests or else replaced."""
 
 import pytest
 
 from tests.lab.cache import LabCache
 
 
-class Lab:
-    """A lab that boots and is healed, or is not."""
+class FakeLab:
+    """A lab whose boot or reset can be made to fail."""
 
-    def __init__(self, boots: bool = True, heals: bool = True) -> None:
-        self._boots, self._heals = boots, heals
-        self.is_over = False
+    def __init__(self, can_boot: bool = True, can_reset: bool = True) -> None:
+        self._can_boot = can_boot
+        self._can_reset = can_reset
+        self.is_closed = False
 
-    def __enter__(self) -> "Lab":
-        if not self._boots:
+    def __enter__(self) -> "FakeLab":
+        if not self._can_boot:
             raise OSError("no memory")
         return self
 
     def __exit__(self, *_error: object) -> None:
-        self.is_over = True
+        self.is_closed = True
 
     def reset(self) -> None:
-        if not self._heals:
+        if not self._can_reset:
             raise OSError("broker 2 is gone")
 
 
-def test_healable_lab_is_reused_until_another_kind_is_needed():
-    slot, lab, other = LabCache(), Lab(), Lab()
-    assert slot.hold("a", lambda: lab) is slot.hold("a", Lab) is lab
-    assert slot.hold("b", lambda: other) is other and lab.is_over
+def test_lab_is_reused_until_another_kind_is_needed():
+    cache = LabCache()
+    lab = FakeLab()
+    other_lab = FakeLab()
+
+    assert cache.hold("a", lambda: lab) is lab
+    assert cache.hold("a", FakeLab) is lab
+    assert cache.hold("b", lambda: other_lab) is other_lab
+    assert lab.is_closed
 
 
-def test_lab_that_cannot_be_healed_is_replaced():
-    slot, ill, new = LabCache(), Lab(heals=False), Lab()
-    assert slot.hold("a", lambda: ill) is ill
+def test_lab_that_cannot_be_reset_is_replaced():
+    cache = LabCache()
+    broken_lab = FakeLab(can_reset=False)
+    new_lab = FakeLab()
+    assert cache.hold("a", lambda: broken_lab) is broken_lab
+
     with pytest.warns(UserWarning, match="broker 2 is gone"):
-        assert slot.hold("a", lambda: new) is new
-    assert ill.is_over
+        assert cache.hold("a", lambda: new_lab) is new_lab
+    assert broken_lab.is_closed
 
 
-def test_a_kind_of_lab_that_does_not_boot_fails_one_test_and_the_others_are_skipped():
-    slot = LabCache()
+def test_boot_failure_fails_one_test_and_skips_later_tests_of_that_lab_kind():
+    cache = LabCache()
     with pytest.raises(OSError, match="no memory"):
-        slot.hold("a", lambda: Lab(boots=False))
+        cache.hold("a", lambda: FakeLab(can_boot=False))
     with pytest.raises(pytest.skip.Exception):
-        slot.hold("a", Lab)
-    assert slot.hold("b", Lab)
+        cache.hold("a", FakeLab)
+
+    assert cache.hold("b", FakeLab)

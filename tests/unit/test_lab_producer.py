@@ -1,4 +1,4 @@
-"""What the lab's producer counts, against a broker that refuses to write."""
+"""The lab's producer counts the writes that a broker rejects."""
 
 from typing import Any
 
@@ -11,29 +11,31 @@ from tests.lab.producer import Refusals
 from tests.support.fakes.kafka import FakeKafka, FakePartition, FakeState, Session, topic_of
 
 
-class Writing(Session):
-    """Writes to one topic, if there is no error for that."""
+class ProduceSession(Session):
+    """A broker session that accepts writes to one topic, unless a Produce error is configured."""
 
     def _metadata(self, request: Any) -> Any:
-        topics = [topic_of("strict", (FakePartition((1, 2), (1,), 1),))]
+        topics = [topic_of("strict", (FakePartition(replicas=(1, 2), isr=(1,), leader=1),))]
         return {**super()._metadata(request), "topics": topics}
 
     def _produce(self, request: Any) -> Any:
-        written = {"index": 0, "error_code": self._error("Produce"), "base_offset": 0}
-        return {"responses": [{"name": "strict", "partition_responses": [written]}]}
+        response = {"index": 0, "error_code": self._error("Produce"), "base_offset": 0}
+        return {"responses": [{"name": "strict", "partition_responses": [response]}]}
 
 
 def test_rejected_write_is_counted_even_if_the_library_retries_it() -> None:
-    refuses = {"Produce": "NOT_ENOUGH_REPLICAS"}
-    state = FakeState(versions={"Produce": 9, "Metadata": 9}, errors=refuses)
+    errors = {"Produce": "NOT_ENOUGH_REPLICAS"}
+    state = FakeState(versions={"Produce": 9, "Metadata": 9}, errors=errors)
     with FakeKafka(state) as node, Refusals() as refusals:
-        node.session = Writing
+        node.session = ProduceSession
         state.brokers = (Broker(1, node.address[0], port=node.address[1]),)
         producer = KafkaProducer(
             bootstrap_servers=joined(node.address), enable_idempotence=False, acks="all"
         )
-        written = producer.send("strict", b"one")
-        assert wait_until(lambda: refusals.count > 1, 10.0)
+
+        future = producer.send("strict", b"one")
+        assert wait_until(lambda: refusals.count > 1, timeout=10.0)
+
         state.errors.clear()
-        assert written.get(timeout=10.0).offset == 0
+        assert future.get(timeout=10.0).offset == 0
         producer.close()

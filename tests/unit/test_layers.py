@@ -1,5 +1,4 @@
-"""Each outside system has its room: who imports a library, and that the architecture page knows
-every file."""
+"""Architecture rules: what each module may import, and what architecture.rst must list."""
 
 import ast
 from functools import cache
@@ -12,23 +11,28 @@ import kafka_rolling_restart
 from tests.support.readers.manual import page
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
-OF_KAFKA = "client", "configs", "logins", "offsets", "permissions", "session"
-ROOMS = {
-    "kafka": {"registry/group_lock", *(f"registry/kafka/{one}" for one in OF_KAFKA)},
+KAFKA_CLIENT_MODULES = "client", "configs", "logins", "offsets", "permissions", "session"
+ALLOWED_IMPORTERS = {
+    "kafka": {
+        "registry/group_lock",
+        *(f"registry/kafka/{module}" for module in KAFKA_CLIENT_MODULES),
+    },
     "kazoo": {"registry/zookeeper", "registry/ensemble"},
     "prometheus_client": {"metrics/prometheus"},
-    "paramiko": {f"hosts/ssh/{one}" for one in ("client", "config", "connect", "login", "tunnel")},
+    "paramiko": {
+        f"hosts/ssh/{module}" for module in ("client", "config", "connect", "login", "tunnel")
+    },
     "requests": {
         "registry/kafka/tokens",
-        *(f"metrics/{one}" for one in ("adapter", "endpoint", "jmxproxy")),
+        *(f"metrics/{module}" for module in ("adapter", "endpoint", "jmxproxy")),
     },
-    "rich": {f"output/terminal/{one}" for one in ("cluster_map", "plan", "screen", "view")},
+    "rich": {f"output/terminal/{module}" for module in ("cluster_map", "plan", "screen", "view")},
     "urllib3": {"metrics/adapter", "metrics/endpoint"},
     "yaml": {"cli/config_files"},
 }
-# From the top down: what stands on one floor imports nothing from a floor above, nor from a
-# neighbour.
-FLOORS: list[set[str]] = [
+# The layers, from top to bottom. A package may import only from lower layers, except that the
+# modules in the bottom layer may import each other.
+LAYERS: list[set[str]] = [
     {"__main__"},
     {"main"},
     {"cli"},
@@ -53,55 +57,63 @@ FLOORS: list[set[str]] = [
 
 
 @cache
-def files() -> dict[str, set[str]]:
-    """Return each file, without its suffix, with the modules that it imports, anywhere in it."""
+def imports_by_file() -> dict[str, set[str]]:
+    """Map each source file's path, without its suffix, to all the modules that it imports."""
     return {
-        str(file.relative_to(PACKAGE).with_suffix("")): imported(ast.parse(file.read_text()))
+        str(file.relative_to(PACKAGE).with_suffix("")): imported_modules(
+            ast.parse(file.read_text())
+        )
         for file in PACKAGE.rglob("*.py")
     }
 
 
-def imported(tree: ast.AST) -> set[str]:
-    found: set[str] = set()
+def imported_modules(tree: ast.AST) -> set[str]:
+    modules: set[str] = set()
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
-            found |= {alias.name for alias in node.names}
+            modules |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom) and node.module == PACKAGE.name:
-            found |= {f"{PACKAGE.name}.{alias.name}" for alias in node.names}
+            modules |= {f"{PACKAGE.name}.{alias.name}" for alias in node.names}
         elif isinstance(node, ast.ImportFrom):
-            found.add(node.module or "")
-    return found
+            modules.add(node.module or "")
+    return modules
 
 
 def test_each_library_is_imported_only_by_its_designated_modules() -> None:
-    rooms: dict[str, set[str]] = {library: set() for library in ROOMS}
-    for name, modules in files().items():
-        for library in ROOMS.keys() & {one.split(".")[0] for one in modules}:
-            rooms[library].add(name)
-    assert rooms == ROOMS
+    importers: dict[str, set[str]] = {library: set() for library in ALLOWED_IMPORTERS}
+    for name, modules in imports_by_file().items():
+        for library in ALLOWED_IMPORTERS.keys() & {module.split(".")[0] for module in modules}:
+            importers[library].add(name)
+    assert importers == ALLOWED_IMPORTERS
 
 
 def test_architecture_page_lists_every_top_level_module() -> None:
     text = page("architecture.rst").partition("Where everything is")[2]
-    rooms = {f"{name.split('/')[0]}/" if "/" in name else f"{name}.py" for name in files()}
-    assert {one for one in rooms - {"__init__.py"} if f"``{one}``" not in text} == set()
+    packages = {
+        f"{name.split('/')[0]}/" if "/" in name else f"{name}.py" for name in imports_by_file()
+    }
+    assert {module for module in packages - {"__init__.py"} if f"``{module}``" not in text} == set()
 
 
-def floor(room: str) -> int:
-    return next(number for number, rooms in enumerate(FLOORS) if room in rooms)
+def layer_of(package: str) -> int:
+    return next(number for number, packages in enumerate(LAYERS) if package in packages)
 
 
 def test_every_top_level_module_belongs_to_a_layer() -> None:
-    assert {name.split("/")[0] for name in files()} - {"__init__"} == set().union(*FLOORS)
+    assert {name.split("/")[0] for name in imports_by_file()} - {"__init__"} == set().union(*LAYERS)
 
 
 def test_imports_point_only_to_lower_layers() -> None:
-    for name, modules in files().items():
-        room = name.split("/")[0]
-        ours = {one.split(".")[1] for one in modules if one.startswith(f"{PACKAGE.name}.")}
-        if room not in FLOORS[-1] | {"__init__"}:
-            wrong = [one for one in ours - {room, "__version__"} if floor(one) <= floor(room)]
-            assert wrong == [], name
+    for name, modules in imports_by_file().items():
+        package = name.split("/")[0]
+        if package in LAYERS[-1] or package == "__init__":
+            continue
+
+        own_modules = [module for module in modules if module.startswith(f"{PACKAGE.name}.")]
+        dependencies = {module.split(".")[1] for module in own_modules} - {package, "__version__"}
+        for dependency in dependencies:
+            # Layers are numbered from the top.
+            assert layer_of(dependency) > layer_of(package), f"{name} imports {dependency}"
 
 
 def require_no_cycle(sources):
@@ -109,9 +121,9 @@ def require_no_cycle(sources):
     graph = {}
     for module, source in sources.items():
         tree = ast.parse(source)
-        targets = imported(tree)
+        targets = imported_modules(tree)
         for node in ast.walk(tree):
-            if isinstance(node, ast.ImportFrom):  # it may import a module from a package
+            if isinstance(node, ast.ImportFrom):  # the imported name may itself be a module
                 targets |= {f"{node.module}.{alias.name}" for alias in node.names}
         graph[module] = targets & sources.keys()
     TopologicalSorter(graph).prepare()
@@ -120,14 +132,17 @@ def require_no_cycle(sources):
 def test_no_modules_import_each_other():
     sources = {
         f"{PACKAGE.name}.{name.replace('/', '.')}": (PACKAGE / f"{name}.py").read_text("utf-8")
-        for name in files()
+        for name in imports_by_file()
     }
     require_no_cycle(sources)
 
 
 def test_gate_does_not_import_batch():
-    gate = [modules for name, modules in files().items() if name.startswith("roll/gate/")]
-    assert gate and not [name for name in set().union(*gate) if ".roll.batch" in name]
+    gate_files = [name for name in imports_by_file() if name.startswith("roll/gate/")]
+    assert gate_files
+
+    for name in gate_files:
+        assert [module for module in imports_by_file()[name] if ".roll.batch" in module] == []
 
 
 @pytest.mark.parametrize("source", ["from p import a", "if TYPE_CHECKING:\n    from p.a import A"])
@@ -136,12 +151,12 @@ def test_each_kind_of_cycle_is_detected(source):
         require_no_cycle({"p.a": "import p.b", "p.b": source})
 
 
-# A name is a noun for the thing that it holds: these say nothing.
-VAGUE = {"one", "it", "those", "them", "left", "seen", "found", "told", "said"}
+# These names do not say what a variable holds.
+VAGUE_NAMES = {"one", "it", "those", "them", "left", "seen", "found", "told", "said"}
 
 
-def named(tree: ast.AST) -> set[str]:
-    """Return the names that variables, loops and parameters get."""
+def variable_names(tree: ast.AST) -> set[str]:
+    """Return the names of all variables and parameters."""
     variables = {
         node.id
         for node in ast.walk(tree)
@@ -152,15 +167,15 @@ def named(tree: ast.AST) -> set[str]:
 
 def test_no_variable_has_a_vague_name() -> None:
     for file in PACKAGE.rglob("*.py"):
-        assert named(ast.parse(file.read_text())) & VAGUE == set(), file
+        assert variable_names(ast.parse(file.read_text())) & VAGUE_NAMES == set(), file
 
 
-# What names a registry or a source of metrics, and who may: its folder, what reads its options, and
-# what explains them.
-WORDS = {
-    "zookeeper": ("registry", "cli", "settings", "output"),  # a field of the report
+# A registry or metrics backend may be mentioned only by the package that implements it, and by
+# the packages that parse or explain its options.
+PACKAGES_ALLOWED_TO_MENTION = {
+    "zookeeper": ("registry", "cli", "settings", "output"),  # the report has a zookeeper field
     "czxid": ("registry",),
-    "brokers/ids": ("registry"),
+    "brokers/ids": ("registry",),
     "jmxproxy": ("metrics", "cli", "settings"),
     "prometheus": ("metrics", "cli", "settings"),
     "jolokia": ("metrics", "cli", "settings"),
@@ -168,7 +183,9 @@ WORDS = {
 
 
 def test_registry_and_metrics_backends_are_named_only_in_designated_packages() -> None:
-    for name in files():
+    for name in imports_by_file():
         text = (PACKAGE / f"{name}.py").read_text(encoding="utf-8").lower()
-        room = name.partition("/")[0]
-        assert [word for word, at in WORDS.items() if word in text and room not in at] == [], name
+        package = name.partition("/")[0]
+        for term, allowed_packages in PACKAGES_ALLOWED_TO_MENTION.items():
+            if package not in allowed_packages:
+                assert term not in text, name

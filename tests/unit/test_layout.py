@@ -13,7 +13,8 @@ TEST_MODULES = {path.stem for path in TESTS.rglob("test_*.py")} | {"conftest"}
 def imported_test_modules(source: str) -> Iterator[str]:
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Import | ast.ImportFrom):
-            for name in [getattr(node, "module", None) or "", *(one.name for one in node.names)]:
+            from_module = getattr(node, "module", None) or ""
+            for name in [from_module, *(alias.name for alias in node.names)]:
                 yield from TEST_MODULES.intersection(name.split("."))
 
 
@@ -31,9 +32,9 @@ def test_each_form_of_import_is_detected(source: str) -> None:
 
 
 def test_no_file_imports_from_a_test_file() -> None:
-    found = [
+    violations = [
         f"{path.relative_to(TESTS)} imports {module}: move the shared code to tests/support"
         for path in sorted(TESTS.rglob("*.py"))
         for module in imported_test_modules(path.read_text(encoding="utf-8"))
     ]
-    assert found == []
+    assert violations == []

@@ -1,4 +1,4 @@
-"""The tool on a machine without Linux's features, as far as Linux can imitate one."""
+"""Fallbacks for systems such as macOS, tested by hiding the Linux-only features."""
 
 import os
 import resource
@@ -18,34 +18,37 @@ STORES = Path(__file__).parents[1] / "support" / "samples" / "stores"
 
 
 @pytest.fixture
-def like_macos(monkeypatch, tmp_path):
+def simulated_macos(monkeypatch, tmp_path):
     monkeypatch.setattr(local_system, "PROC", tmp_path / "no-proc")
     monkeypatch.delattr(os, "memfd_create", raising=False)
     monkeypatch.delattr(socket, "TCP_USER_TIMEOUT")
     monkeypatch.delattr(time, "CLOCK_BOOTTIME")
 
 
-def test_stores_load_without_proc(like_macos, tmp_path):
+def test_stores_load_without_proc(simulated_macos, tmp_path):
     properties = tmp_path / "client.properties"
     properties.write_text(f"security.protocol=SSL\nssl.truststore.location={STORES}/trust.jks\n")
     context = read_client_properties(str(properties)).tls.context
+
     assert context.cert_store_stats()["x509"] > 0
 
 
-def test_a_private_file_is_readable_only_by_us_and_is_removed(like_macos):
+def test_a_private_file_is_readable_only_by_us_and_is_removed(simulated_macos):
     with local_system.private_path(b"key") as name:
         path = Path(name)
-        assert (path.read_bytes(), path.read_bytes()) == (b"key", b"key")
+        assert path.read_bytes() == b"key"
+        assert path.read_bytes() == b"key"  # unlike a pipe, the file can be read twice
         assert path.stat().st_mode & 0o077 == 0
     assert not path.exists()
 
 
-def test_the_clock_falls_back_to_the_one_that_counts_sleep_on_macos(like_macos, monkeypatch):
+def test_clock_falls_back_to_clock_monotonic_on_macos(simulated_macos, monkeypatch):
+    """On macOS, CLOCK_MONOTONIC keeps counting while the machine sleeps."""
     monkeypatch.setattr(time, "clock_gettime", {time.CLOCK_MONOTONIC: 42.0}.get)
     assert Clock().now() == 42.0
 
 
-def test_processes_are_found_with_ps(like_macos):
+def test_processes_are_found_with_ps(simulated_macos):
     with subprocess.Popen(["sleep", "30"]) as child:
         try:
             assert local_system.parents_of_processes()[child.pid] == os.getpid()
@@ -55,15 +58,18 @@ def test_processes_are_found_with_ps(like_macos):
     assert local_system.command_line_of(child.pid) == []
 
 
-def test_macos_gets_its_own_socket_option(like_macos, monkeypatch):
-    class Connection(list):
+def test_macos_gets_its_own_socket_option(simulated_macos, monkeypatch):
+    class RecordingSocket(list):
         def setsockopt(self, *option):
             self.append(option)
 
     monkeypatch.setattr(sys, "platform", "darwin")
-    connection = Connection()
-    local_system.limit_unacknowledged_time(connection, 30)
-    assert connection == [(socket.IPPROTO_TCP, 0x80, 30)]
+    connection = RecordingSocket()
+    local_system.limit_unacknowledged_time(connection, seconds=30)
+
+    tcp_rxt_conndroptime = 0x80  # macOS's equivalent of TCP_USER_TIMEOUT
+
+    assert connection == [(socket.IPPROTO_TCP, tcp_rxt_conndroptime, 30)]
 
 
 @pytest.mark.parametrize(("platform", "is_outage"), [("darwin", True), ("linux", False)])
@@ -78,14 +84,16 @@ def test_an_unknown_name_may_be_a_resolver_outage_only_on_macos(monkeypatch, pla
     [(256, resource.RLIM_INFINITY, [10240]), (256, 4096, [4096]), (100_000, 100_000, [])],
 )
 def test_the_limit_on_open_files_is_raised_as_far_as_allowed(monkeypatch, soft, hard, expected):
-    accepted = []
+    applied_limits = []
 
     def set_limit(_resource, limits):
-        if limits[0] > 10240:
+        new_soft_limit, _hard_limit = limits
+        if new_soft_limit > 10240:  # OPEN_MAX on macOS
             raise ValueError("not allowed to raise maximum limit")
-        accepted.append(limits[0])
+        applied_limits.append(new_soft_limit)
 
     monkeypatch.setattr(resource, "getrlimit", lambda _resource: (soft, hard))
     monkeypatch.setattr(resource, "setrlimit", set_limit)
     local_system.allow_open_files(65536)
-    assert accepted == expected
+
+    assert applied_limits == expected

@@ -1,4 +1,4 @@
-"""Connections to hosts with several addresses, and with name servers that are slow."""
+"""Connecting to hosts that have several addresses, and coping with slow or failing DNS."""
 
 import errno
 import os
@@ -13,120 +13,154 @@ import pytest
 from kafka_rolling_restart import network
 from kafka_rolling_restart.network import Names, connect
 
-OLD, NEW = "127.0.0.9", "2001:db8::1"
+IPV4_ADDRESS = "127.0.0.9"
+IPV6_ADDRESS = "2001:db8::1"
 HOST = ("kafka1", 9092)
 REFUSED = ConnectionRefusedError(errno.ECONNREFUSED, "refused")
 NO_IPV6 = OSError(errno.ENETUNREACH, os.strerror(errno.ENETUNREACH))
 
 
-class Connection:
-    limit, sends_at_once = 0.0, False
+class FakeConnection:
+    timeout = 0.0
+    has_tcp_nodelay = False
 
-    def settimeout(self, limit: float) -> None:
-        self.limit = limit
+    def settimeout(self, timeout: float) -> None:
+        self.timeout = timeout
 
     def setsockopt(self, *option: int) -> None:
-        self.sends_at_once = option == (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.has_tcp_nodelay = option == (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
 
-CONNECTED = Connection()
+CONNECTED = FakeConnection()
 
 
-class Network:
-    """``answers`` are what happens at each address; ``name_server`` is set while it answers."""
+class FakeNetwork:
+    """Fake DNS and TCP. ``outcomes`` maps each address to a connection or an error.
+
+    Lookups hang while the ``dns_responding`` event is cleared.
+    """
 
     def __init__(self) -> None:
-        self.answers: dict[str, object] = {}
-        self.is_lost = False  # every name server, and this machine knows
-        self.tried: list[str] = []
-        self.look_ups = 0
-        self.name_server = threading.Event()
-        self.name_server.set()
+        self.outcomes: dict[str, object] = {}
+        self.dns_fails = False  # if true, every lookup fails immediately
+        self.attempts: list[str] = []
+        self.lookup_count = 0
+        self.dns_responding = threading.Event()
+        self.dns_responding.set()
 
     def look_up(self, _host: str, port: int, *_args: object) -> list[tuple[Any, ...]]:
-        assert self.name_server.wait(10)
-        self.look_ups += 1
-        if self.is_lost:
+        assert self.dns_responding.wait(10)
+        self.lookup_count += 1
+        if self.dns_fails:
             raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
-        found = [(socket.AF_INET6, NEW), (socket.AF_INET, OLD)]
-        return [(family, socket.SOCK_STREAM, 6, "", (one, port)) for family, one in found]
+        addresses = [(socket.AF_INET6, IPV6_ADDRESS), (socket.AF_INET, IPV4_ADDRESS)]
+        return [
+            (family, socket.SOCK_STREAM, 6, "", (address, port)) for family, address in addresses
+        ]
 
     def connect(self, address: tuple[str, int], _timeout: float) -> object:
-        self.tried.append(address[0])
-        answer = self.answers[address[0]]
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        self.attempts.append(address[0])
+        outcome = self.outcomes[address[0]]
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome
 
 
 @pytest.fixture
-def net(monkeypatch: pytest.MonkeyPatch) -> Iterator[Network]:
-    found = Network()
-    monkeypatch.setattr(socket, "getaddrinfo", found.look_up)
-    monkeypatch.setattr(socket, "create_connection", found.connect)
-    yield found
-    found.name_server.set()
+def fake_network(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeNetwork]:
+    fake = FakeNetwork()
+    monkeypatch.setattr(socket, "getaddrinfo", fake.look_up)
+    monkeypatch.setattr(socket, "create_connection", fake.connect)
+    yield fake
+    fake.dns_responding.set()
 
 
+@pytest.mark.parametrize(
+    ("ipv4_outcome", "ipv6_outcome", "expected_attempts"),
+    [
+        (CONNECTED, TimeoutError(), [IPV4_ADDRESS]),
+        (REFUSED, CONNECTED, [IPV4_ADDRESS, IPV6_ADDRESS]),
+    ],
+)
 def test_connect_finds_the_working_address_without_waiting_for_broken_ipv6(
-    net: Network,
+    fake_network: FakeNetwork,
+    ipv4_outcome: object,
+    ipv6_outcome: object,
+    expected_attempts: list[str],
 ) -> None:
-    for old, new, tried in ((CONNECTED, TimeoutError(), [OLD]), (REFUSED, CONNECTED, [OLD, NEW])):
-        net.answers, net.tried = {OLD: old, NEW: new}, []
-        assert connect(HOST, 1.0, {}) == CONNECTED and net.tried == tried
-        assert CONNECTED.limit == 1.0  # of each answer, though connecting had a share of it
-        assert CONNECTED.sends_at_once
+    fake_network.outcomes = {IPV4_ADDRESS: ipv4_outcome, IPV6_ADDRESS: ipv6_outcome}
+
+    assert connect(HOST, timeout=1.0, names={}) == CONNECTED
+    assert fake_network.attempts == expected_attempts
+    # The connection attempts share the timeout, but each later read gets all of it.
+    assert CONNECTED.timeout == 1.0
+    assert CONNECTED.has_tcp_nodelay
 
 
-def test_connection_is_refused_only_if_every_reachable_address_refuses(net: Network) -> None:
-    for old, new, kind in (
+@pytest.mark.parametrize(
+    ("ipv4_outcome", "ipv6_outcome", "expected_error"),
+    [
         (REFUSED, REFUSED, ConnectionRefusedError),
         (REFUSED, NO_IPV6, ConnectionRefusedError),  # this machine has no IPv6
-        (REFUSED, TimeoutError(), TimeoutError),  # it may live there
+        (REFUSED, TimeoutError(), TimeoutError),  # the broker may be running at the IPv6 address
         (TimeoutError(), REFUSED, TimeoutError),
         (NO_IPV6, NO_IPV6, OSError),
-    ):
-        net.answers = {OLD: old, NEW: new}
-        with pytest.raises(OSError) as raised:
-            connect(HOST, 1.0, {})
-        assert type(raised.value) is kind, (old, new)
+    ],
+)
+def test_connection_is_refused_only_if_every_reachable_address_refuses(
+    fake_network: FakeNetwork,
+    ipv4_outcome: OSError,
+    ipv6_outcome: OSError,
+    expected_error: type[OSError],
+) -> None:
+    fake_network.outcomes = {IPV4_ADDRESS: ipv4_outcome, IPV6_ADDRESS: ipv6_outcome}
+    with pytest.raises(OSError) as raised:
+        connect(HOST, timeout=1.0, names={})
+    assert type(raised.value) is expected_error
 
 
 def test_name_is_resolved_again_only_when_its_cache_entry_is_stale(
-    net: Network, monkeypatch: pytest.MonkeyPatch
+    fake_network: FakeNetwork, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now = 100.0
     monkeypatch.setattr(time, "monotonic", lambda: now)
-    net.answers = {OLD: CONNECTED}
-    known: Names = {}
-    for now, look_ups in ((100.0, 1), (100.9, 1), (101.1, 2), (102.0, 2)):
-        connect(HOST, 1.0, known)
-        assert net.look_ups == look_ups, now
+    fake_network.outcomes = {IPV4_ADDRESS: CONNECTED}
+    dns_cache: Names = {}
+
+    # A cache entry is fresh for 1 s.
+    for now, expected_lookups in ((100.0, 1), (100.9, 1), (101.1, 2), (102.0, 2)):
+        connect(HOST, timeout=1.0, names=dns_cache)
+        assert fake_network.lookup_count == expected_lookups, now
 
 
 def test_cached_address_is_used_during_a_dns_outage(
-    net: Network, monkeypatch: pytest.MonkeyPatch
+    fake_network: FakeNetwork, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(network, "LOOK_UP_AGAIN_S", 0.05)
     monkeypatch.setattr(network, "FRESH_S", 0.0)
-    net.answers = {OLD: CONNECTED}
-    known: Names = {}
-    connect(HOST, 1.0, known)
-    net.name_server.clear()
-    assert connect(HOST, 10.0, known) == CONNECTED
-    net.name_server.set()
-    net.is_lost = True
-    assert connect(HOST, 10.0, known) == CONNECTED
+    fake_network.outcomes = {IPV4_ADDRESS: CONNECTED}
+    dns_cache: Names = {}
+    connect(HOST, timeout=1.0, names=dns_cache)
+
+    fake_network.dns_responding.clear()  # lookups now hang
+    assert connect(HOST, timeout=10.0, names=dns_cache) == CONNECTED
+
+    fake_network.dns_responding.set()
+    fake_network.dns_fails = True
+    assert connect(HOST, timeout=10.0, names=dns_cache) == CONNECTED
+
+    # Without a cached address, both kinds of outage are errors.
     with pytest.raises(socket.gaierror):
-        connect(HOST, 1.0, {})
-    net.name_server.clear()
+        connect(HOST, timeout=1.0, names={})
+    fake_network.dns_responding.clear()
     with pytest.raises(TimeoutError, match="cannot resolve kafka1"):
-        connect(HOST, 0.05, {})
+        connect(HOST, timeout=0.05, names={})
 
 
-def test_numeric_host_name_is_rejected(net: Network) -> None:
-    """Such as HostName in an SSH configuration, or a listener."""
-    for number in ("5", "0x7f000001", "127.1"):
-        with pytest.raises(socket.gaierror, match="is not a valid host: it would be interpreted"):
-            connect((number, 22), 1.0, {})
-    assert net.look_ups == 0 and net.tried == []
+@pytest.mark.parametrize("host", ["5", "0x7f000001", "127.1"])
+def test_numeric_host_name_is_rejected(fake_network: FakeNetwork, host: str) -> None:
+    """Such a name can come from HostName in an SSH configuration, or from a listener."""
+    with pytest.raises(socket.gaierror, match="is not a valid host: it would be interpreted"):
+        connect((host, 22), timeout=1.0, names={})
+    assert fake_network.lookup_count == 0
+    assert fake_network.attempts == []

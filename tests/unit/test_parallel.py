@@ -15,75 +15,93 @@ from kafka_rolling_restart.parallel import (
 
 
 def test_background_call_does_not_block_and_raises_from_result() -> None:
-    go = threading.Event()
-    call = in_background(lambda: go.wait(10))
-    assert not call.done()
-    go.set()
-    assert call.result(10) is True
+    unblock = threading.Event()
+    future = in_background(lambda: unblock.wait(timeout=10))
+    assert not future.done()
+
+    unblock.set()
+    assert future.result(timeout=10) is True
+
     with pytest.raises(ZeroDivisionError):
-        in_background(lambda: 1 / 0).result(10)
+        in_background(lambda: 1 / 0).result(timeout=10)
 
 
 def test_parallel_calls_that_time_out_are_omitted() -> None:
-    never = threading.Event()
-    assert in_parallel({1: lambda: "one", 2: lambda: never.wait(60)}, limit=0.2) == {1: "one"}
-    never.set()
+    unblock = threading.Event()
+    assert in_parallel({1: lambda: "one", 2: lambda: unblock.wait(timeout=60)}, limit=0.2) == {
+        1: "one"
+    }
+    unblock.set()
 
 
 def test_call_in_thread_times_out_without_waiting_for_the_call() -> None:
-    never = threading.Event()
+    unblock = threading.Event()
     with pytest.raises(CallTimedOut, match="no response within 0.1 s"):
-        call_in_thread(lambda: never.wait(60), 0.1)
-    never.set()
-    assert call_in_thread(lambda: "one", 10) == "one"
+        call_in_thread(lambda: unblock.wait(timeout=60), limit=0.1)
+    unblock.set()
+    assert call_in_thread(lambda: "one", limit=10) == "one"
+
     with pytest.raises(ZeroDivisionError):
         call_in_thread(lambda: 1 / 0)
 
 
 def test_calls_that_have_not_begun_at_the_limit_are_never_made() -> None:
-    over, made = threading.Event(), list[int]()
+    unblock = threading.Event()
+    started_calls: list[int] = []
 
     def call(number: int) -> None:
-        made.append(number)
-        over.wait(30)
+        started_calls.append(number)
+        unblock.wait(timeout=30)
 
-    assert in_parallel({one: partial(call, one) for one in range(9)}, workers=3, limit=0.2) == {}
-    over.set()
-    threading.Event().wait(0.2)
-    assert made == [0, 1, 2]
+    assert (
+        in_parallel({number: partial(call, number) for number in range(9)}, workers=3, limit=0.2)
+        == {}
+    )
+
+    unblock.set()
+    threading.Event().wait(timeout=0.2)
+    assert started_calls == [0, 1, 2]
 
 
 def test_time_limit_includes_thread_startup() -> None:
-    now, limits = [0.0], list[float]()
+    wait_limits: list[float] = []
 
-    class Slow(Threads):
+    class SlowStartingThreads(Threads):
+        elapsed_s = 0.0
+
         def now(self):
-            return now[0]
+            return self.elapsed_s
 
         def start_thread(self, call):
-            now[0] += 1.0
+            self.elapsed_s += 1.0
 
         def wait(self, futures, limit=None, return_when=""):
-            limits.append(limit)
+            wait_limits.append(limit)
 
-    for limit in (5.0, 2.0):
-        Slow().in_parallel({one: threading.get_ident for one in range(3)}, limit=limit)
-    assert limits == [2.0, 0.0]
+    calls = dict.fromkeys(range(3), threading.get_ident)
+    SlowStartingThreads().in_parallel(calls, limit=5.0)
+    SlowStartingThreads().in_parallel(calls, limit=2.0)
+
+    # Starting the three threads uses up 3 s of each limit.
+    assert wait_limits == [2.0, 0.0]
 
 
 def test_calls_run_inline_if_threads_cannot_be_created(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    def no_more(*_args: object, **_options: object) -> None:
+    def fail_to_create_thread(*_args: object, **_options: object) -> None:
         raise RuntimeError("can't start new thread")
 
-    monkeypatch.setattr("kafka_rolling_restart.parallel.threading.Thread", no_more)
+    monkeypatch.setattr("kafka_rolling_restart.parallel.threading.Thread", fail_to_create_thread)
     with pytest.raises(RuntimeError):
         start_thread(threading.get_ident)
-    here = threading.get_ident()
-    assert in_background(threading.get_ident).result() == here
-    assert in_parallel(dict.fromkeys(range(3), threading.get_ident)) == dict.fromkeys(
-        range(3), here
-    )
+
+    current_thread = threading.get_ident()
+    assert in_background(threading.get_ident).result() == current_thread
+
+    calls = dict.fromkeys(range(3), threading.get_ident)
+    assert in_parallel(calls) == dict.fromkeys(calls, current_thread)
+
+    # A repeating call must not raise either.
     with Clock().repeating(0.01, lambda _seconds: None):
         pass

@@ -1,4 +1,4 @@
-"""What our caller, a task or a full disk does to us."""
+"""The tool copes with inherited signal settings, unusual tasks and a full disk."""
 
 import signal
 import ssl
@@ -20,25 +20,27 @@ IMPORTS = "from kafka_rolling_restart.task import PreStopTask\n"
 
 
 def test_subprocess_failure_is_detected_if_the_caller_ignores_sigchld() -> None:
-    ignore = "import signal, subprocess; signal.signal(signal.SIGCHLD, signal.SIG_IGN)\n"
-    listen = "from kafka_rolling_restart import clock, signals\n"
-    listen += "signals.Signals(print, clock.Clock()).listen()\n"
-    for ours, status in (("", "0"), (listen, "1")):
-        code = f"{ignore}{ours}print(subprocess.call(['false']))"
-        done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
-        assert done.stdout.strip() == status, done.stderr
+    ignore_sigchld = "import signal, subprocess; signal.signal(signal.SIGCHLD, signal.SIG_IGN)\n"
+    install_handlers = "from kafka_rolling_restart import clock, signals\n"
+    install_handlers += "signals.Signals(print, clock.Clock()).listen()\n"
+
+    # While SIGCHLD is ignored, `false` appears to exit with code 0.
+    for setup_code, expected_exit_code in (("", "0"), (install_handlers, "1")):
+        code = f"{ignore_sigchld}{setup_code}print(subprocess.call(['false']))"
+        process = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
+        assert process.stdout.strip() == expected_exit_code, process.stderr
 
 
 def test_sigchld_handler_of_a_task_is_kept() -> None:
-    def mine(*_args: object) -> None: ...
+    def task_handler(*_args: object) -> None: ...
 
-    signals = Signals(lambda _name: None, Clock())
-    before = signal.signal(signal.SIGCHLD, mine)
+    signals = Signals(announce=lambda _name: None, clock=Clock())
+    original_handler = signal.signal(signal.SIGCHLD, task_handler)
     try:
         signals.reinstall_handlers()
-        assert signal.getsignal(signal.SIGCHLD) is mine
+        assert signal.getsignal(signal.SIGCHLD) is task_handler
     finally:
-        signal.signal(signal.SIGCHLD, before)
+        signal.signal(signal.SIGCHLD, original_handler)
 
 
 def test_async_task_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -47,15 +49,15 @@ def test_async_task_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     )
     monkeypatch.syspath_prepend(tmp_path)
     with pytest.raises(UsageError, match="Drain.run.. is async, so it would never execute"):
-        task.load(["waits"], [])
+        task.load(["waits"], arguments=[])
 
 
 def test_task_under_home_imports_its_sibling_modules(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for folder in ("here", "tasks"):
-        (tmp_path / folder).mkdir()
-        (tmp_path / folder / "shared_pool.py").write_text(f"POOL = {folder!r}\n")
+    for directory in ("here", "tasks"):
+        (tmp_path / directory).mkdir()
+        (tmp_path / directory / "shared_pool.py").write_text(f"POOL = {directory!r}\n")
     (tmp_path / "tasks" / "drains.py").write_text(
         f"import shared_pool\n{IMPORTS}class Drain(PreStopTask):\n"
         "    pool = shared_pool.POOL\n    def run(self, host): pass\n"
@@ -63,22 +65,28 @@ def test_task_under_home_imports_its_sibling_modules(
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.chdir(tmp_path / "here")
     monkeypatch.setattr(sys, "path", [*sys.path])
-    (found,) = task.load(["~/tasks:drains"], []).pre_stop
-    assert found.pool == "tasks"
+    (drain_task,) = task.load(["~/tasks:drains"], arguments=[]).pre_stop
+
+    assert drain_task.pool == "tasks"
 
 
 def test_all_inline_cas_of_a_properties_file_are_loaded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """And no disk is needed, which may be full."""
+    """Loading the CAs needs no temporary file, because the disk may be full."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "gone"))
     for name in ("old", "new"):
         CertificateAuthority(tmp_path, name)
-    both = [" ".join((tmp_path / f"{name}.pem").read_text().split("\n")) for name in ("old", "new")]
-    text = f"security.protocol=SSL\nssl.truststore.type=PEM\n{'ssl.truststore.certificates'}="
-    (tmp_path / "c.properties").write_text(text + " ".join(both))
+    certificates = [(tmp_path / f"{name}.pem").read_text() for name in ("old", "new")]
+    inline_pem = " ".join(certificates).replace("\n", " ")
+    (tmp_path / "c.properties").write_text(
+        f"security.protocol=SSL\nssl.truststore.type=PEM\nssl.truststore.certificates={inline_pem}"
+    )
+
     access = read_client_properties(str(tmp_path / "c.properties"))
-    assert access.tls is not None and isinstance(access.tls.context, ssl.SSLContext)
+
+    assert access.tls is not None
+    assert isinstance(access.tls.context, ssl.SSLContext)
     assert access.tls.context.cert_store_stats()["x509_ca"] == 2
 
 

@@ -1,5 +1,4 @@
-"""The README and docs/ against the program: command lines, options, the example of a configuration,
-exit codes, paths."""
+"""The commands, options, examples, exit codes and paths in the docs must match the program."""
 
 import os
 import re
@@ -19,7 +18,7 @@ from tests.support.readers.manual import literal_lines
 README = manual.README.read_text(encoding="utf-8")
 PACKAGE = manual.ROOT / "kafka_rolling_restart"
 OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*[a-z]")
-OPTIONS_OF_OTHERS = """
+OPTIONS_BY_OTHER_TOOL = """
 Compose: --no-recreate
 kafka-server-start.sh: --override
 javac: --release
@@ -53,10 +52,10 @@ the task upgrade.py: --to
 a task: --token
 pipx and uv: --force
 """
-OF_OTHERS = set(OPTION.findall(OPTIONS_OF_OTHERS))
+OTHER_TOOLS_OPTIONS = set(OPTION.findall(OPTIONS_BY_OTHER_TOOL))
 
 
-def options_of_the_program() -> set[str]:
+def own_options() -> set[str]:
     actions = make_parser()._actions
     names = {name for action in actions for name in action.option_strings} | set(REFUSED)
     return {name for name in names if name.startswith("--")}
@@ -72,31 +71,38 @@ def test_the_readme_is_short_and_begins_with_install_dry_run_demo_and_tests() ->
     assert len(README.splitlines()) <= 140
     lines = [line for block in manual.literal_blocks(README) for line in block if line]
     install, dry_run, *scripts = lines[:4]
-    assert install == "pipx install ." and dry_run.endswith(" --dry-run")
+    assert install == "pipx install ."
+    assert dry_run.endswith(" --dry-run")
     assert scripts == ["tests/demo", "tests/run"]
     assert all(os.access(manual.ROOT / name, os.X_OK) for name in scripts)
 
 
 def test_the_readme_links_to_every_other_page() -> None:
-    linked = set(re.findall(r" <docs/([\w/-]+\.rst)>`_", README))
-    existing = {path.relative_to(manual.DOCS).as_posix() for path in manual.DOCS.rglob("*.rst")}
-    assert linked == existing - {"index.rst"}
+    linked_pages = set(re.findall(r" <docs/([\w/-]+\.rst)>`_", README))
+    existing_pages = {
+        path.relative_to(manual.DOCS).as_posix() for path in manual.DOCS.rglob("*.rst")
+    }
+    assert linked_pages == existing_pages - {"index.rst"}
 
 
 def test_the_guide_can_be_read_in_20_minutes() -> None:
     texts = [path.read_text(encoding="utf-8") for path in (manual.DOCS / "guide").glob("*.rst")]
-    assert 0 < sum(len(text.split()) for text in texts) <= 4500
+    word_count = sum(len(text.split()) for text in texts)
+    assert 0 < word_count <= 4500
 
 
 def test_paths_to_pages_in_the_manual_exist() -> None:
     paths = set(re.findall(r"\bdocs/[\w/-]+\.rst", manual.everything()))
-    assert paths and [path for path in paths if not (manual.ROOT / path).exists()] == []
+    assert paths
+    assert [path for path in paths if not (manual.ROOT / path).exists()] == []
 
 
 def test_the_readme_links_to_every_recipe() -> None:
     titles = re.findall(r"^(\w.*)\n-+$", manual.page("recipes.rst"), re.MULTILINE)
     anchors = [title.lower().replace(" ", "-") for title in titles]
-    assert anchors and re.findall(r"<docs/guide/recipes\.rst#([\w-]+)>`_", README) == anchors
+
+    assert anchors
+    assert re.findall(r"<docs/guide/recipes\.rst#([\w-]+)>`_", README) == anchors
 
 
 @pytest.mark.parametrize(
@@ -111,8 +117,9 @@ def test_the_nagios_wrapper_translates_exit_codes(
     tool.write_text(f"#!/bin/sh\necho a reason >&2\nexit {exit_code}\n")
     tool.chmod(0o700)
     script = wrapper.replace("/opt/rolling-restart/bin", shlex.quote(str(tmp_path)))
-    done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, timeout=10)
-    assert (done.returncode, done.stdout) == (nagios_code, f"{first_line}\n")
+    process = subprocess.run(["sh", "-c", script], capture_output=True, text=True, timeout=10)
+
+    assert (process.returncode, process.stdout) == (nagios_code, f"{first_line}\n")
 
 
 @pytest.mark.parametrize(
@@ -128,14 +135,17 @@ def test_java_check_before_kafka_4_needs_java_17(
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
         (tmp_path / name).chmod(0o700)
     environment = {"PATH": f"{tmp_path}:{os.defpath}"}
-    done = subprocess.run(["sh", "-c", command], env=environment, capture_output=True, timeout=10)
-    assert (done.returncode == 0) == is_accepted
+    process = subprocess.run(
+        ["sh", "-c", command], env=environment, capture_output=True, timeout=10
+    )
+
+    assert (process.returncode == 0) == is_accepted
 
 
 def command_lines() -> list[str]:
-    """Return what the pages tell a reader to type, with a cluster where they leave it out."""
-    joined = "\n".join(literal_lines()).replace("\\\n", "").splitlines()
-    commands = [command for line in joined for command in re.split(r" && (?=~/)", line)]
+    """Return the documented command lines, with a cluster filled in where they have "..."."""
+    logical_lines = "\n".join(literal_lines()).replace("\\\n", "").splitlines()
+    commands = [command for line in logical_lines for command in re.split(r" && (?=~/)", line)]
     lines = [line for line in commands if re.search(r"kafka-rolling-restart -", line)]
     lines = [line.replace("{{ broker_id }}", "1") for line in lines]
     cluster = "--bootstrap-server kafka1:9092"
@@ -144,53 +154,63 @@ def command_lines() -> list[str]:
 
 @pytest.mark.parametrize("line", command_lines())
 def test_every_documented_command_line_parses(line: str) -> None:
-    arguments = re.split(r" (?:\|\||>) ", line.partition("kafka-rolling-restart -")[2])[0]
+    after_program = line.partition("kafka-rolling-restart -")[2]
+    arguments = re.split(r" (?:\|\||>) ", after_program)[0]  # drop "|| ..." and "> file"
     try:
         parse(shlex.split(f"-{arguments}"))
-    except SystemExit as end:
-        assert end.code == 0  # --help and --explain
+    except SystemExit as error:
+        assert error.code == 0  # --help and --explain exit during parsing
 
 
 def test_every_documented_option_exists() -> None:
-    named = set(OPTION.findall(manual.everything()))
-    assert len(named) > 40
-    assert named - options_of_the_program() - OF_OTHERS == set()
-    assert OF_OTHERS - named == set()  # none is listed that no page names any more
+    documented_options = set(OPTION.findall(manual.everything()))
+    assert len(documented_options) > 40
+    assert documented_options - own_options() - OTHER_TOOLS_OPTIONS == set()
+    # The list of other tools' options must have no stale entries.
+    assert OTHER_TOOLS_OPTIONS - documented_options == set()
 
 
 def test_every_path_on_the_architecture_page_exists() -> None:
-    place = r"``([\w/.]+/[\w.]*|\w+\.(?:py|json))``"
-    named = set(re.findall(place, manual.page("architecture.rst"))) - {"kafka_rolling_restart/"}
-    assert len(named) > 30
-    homes = [PACKAGE, manual.ROOT, PACKAGE / "hosts", PACKAGE / "roll"]
-    # a file, a folder or, by its name without the suffix, a module
-    there = {
-        one
-        for one in named
-        for home in homes
-        if (home / one).exists() or (home / one).with_suffix(".py").exists()
-    }
-    assert named - there == set()
+    path_pattern = r"``([\w/.]+/[\w.]*|\w+\.(?:py|json))``"
+    documented_paths = set(re.findall(path_pattern, manual.page("architecture.rst")))
+    documented_paths.discard("kafka_rolling_restart/")
+    assert len(documented_paths) > 30
+
+    base_directories = [PACKAGE, manual.ROOT, PACKAGE / "hosts", PACKAGE / "roll"]
+    for name in documented_paths:
+        candidates = [directory / name for directory in base_directories]
+        # A module may be written without its .py suffix.
+        assert any(path.exists() or path.with_suffix(".py").exists() for path in candidates), name
 
 
-def test_the_exit_codes_have_the_same_words_in_the_readme_and_in_the_help(
+def test_readme_and_help_describe_the_exit_codes_identically(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    def meanings(text: str) -> dict[str, str]:
+    def parse_exit_code_table(text: str) -> dict[str, str]:
+        # A row is an exit code and its meaning, which may continue on indented lines.
         rows = re.findall(r"^ *(\d|128\+n)  +(\S.*(?:\n {9,}\S.*)*)", text, re.MULTILINE)
-        return {status: " ".join(words.replace("``", "").split()) for status, words in rows}
+        return {
+            exit_code: " ".join(meaning.replace("``", "").split()) for exit_code, meaning in rows
+        }
 
-    shown = help_text(capsys).partition("exit codes:")[2].partition("\n\n")[0]
-    assert meanings(shown) == meanings(README.partition("Exit codes")[2])
-    assert set(meanings(shown)) == {*(str(int(status)) for status in ExitStatus), "128+n"}
+    help_section = help_text(capsys).partition("exit codes:")[2].partition("\n\n")[0]
+
+    assert parse_exit_code_table(help_section) == parse_exit_code_table(
+        README.partition("Exit codes")[2]
+    )
+    assert set(parse_exit_code_table(help_section)) == {
+        *(str(int(exit_code)) for exit_code in ExitStatus),
+        "128+n",
+    }
 
 
 def test_the_help_fits_a_terminal_of_80_columns() -> None:
     text = (PACKAGE / "cli/help.txt").read_text(encoding="utf-8")
     assert max(map(len, text.splitlines())) <= 80
     assert len(FIRST_SCREEN.splitlines()) <= 57
-    of_apt = {"--download-only", "--force-confold"}
-    assert set(OPTION.findall(FIRST_SCREEN)) - options_of_the_program() == of_apt
+
+    apt_options = {"--download-only", "--force-confold"}
+    assert set(OPTION.findall(FIRST_SCREEN)) - own_options() == apt_options
 
 
 def test_the_commands_of_the_first_screen_are_accepted() -> None:
@@ -198,6 +218,7 @@ def test_the_commands_of_the_first_screen_are_accepted() -> None:
     text = examples.replace("\\\n", "")
     lines = [line.strip() for line in text.splitlines() if "kafka-rolling-restart -" in line]
     assert len(lines) == 4
+
     for line in lines:
         parse(shlex.split(line.partition("kafka-rolling-restart ")[2]))
 
@@ -206,26 +227,33 @@ def test_documented_cluster_file_loads(tmp_path: Path) -> None:
     blocks = manual.literal_blocks(manual.page("options.rst"))
     (text,) = ("\n".join(block) for block in blocks if block[0] == "clusters:")
     (tmp_path / "main.yaml").write_text(text)
-    kraft = config.load("main", None, [tmp_path])
-    assert (kraft.label, kraft.zookeeper) == ("main/us-east", "")
-    assert kraft.bootstrap == (("kafka1", 9092), ("kafka2", 9092), ("kafka3", 9092))
-    assert kraft.command_config == "~/admin.properties"
-    other = config.load("main", "us-west", [tmp_path])
-    assert (other.zookeeper, len(other.broker_list)) == ("zk1:2181,zk2:2181,zk3:2181/kafka", 3)
+    kraft_cluster = config.load("main", name=None, search_path=[tmp_path])
+    assert (kraft_cluster.label, kraft_cluster.zookeeper) == ("main/us-east", "")
+    assert kraft_cluster.bootstrap == (("kafka1", 9092), ("kafka2", 9092), ("kafka3", 9092))
+    assert kraft_cluster.command_config == "~/admin.properties"
+
+    zookeeper_cluster = config.load("main", name="us-west", search_path=[tmp_path])
+    assert (zookeeper_cluster.zookeeper, len(zookeeper_cluster.broker_list)) == (
+        "zk1:2181,zk2:2181,zk3:2181/kafka",
+        3,
+    )
 
 
 def test_nothing_is_installed_outside_of_a_virtual_environment() -> None:
-    """Debian's and Ubuntu's Python refuse that (PEP 668)."""
-    installing = [line for line in literal_lines() if re.search(r"\bpip3? install\b", line)]
-    assert len(installing) >= 2
-    for line in installing:
-        assert re.search(r"\S+/bin/pip install", line) and "-m pip" not in line
+    """Debian and Ubuntu reject pip installs into the system Python (PEP 668)."""
+    install_commands = [line for line in literal_lines() if re.search(r"\bpip3? install\b", line)]
+    assert len(install_commands) >= 2
+    for line in install_commands:
+        assert re.search(r"\S+/bin/pip install", line)
+        assert "-m pip" not in line
 
 
 def test_cron_examples_use_a_full_path(capsys: pytest.CaptureFixture[str]) -> None:
-    """Cron looks in /usr/bin and /bin alone."""
+    """Cron's PATH contains only /usr/bin and /bin."""
     lines = [line.strip() for line in (*literal_lines(), *help_text(capsys).splitlines())]
     lines = [line for line in lines if "kafka-rolling-restart -" in line and "--no-confirm" in line]
     assert len(lines) == 9
+
+    # An optional five-field cron schedule is followed by a path that begins with / or ~/.
     for line in lines:
         assert re.match(r"(?:(?:[\d*]+ +){5})?~?/\S+/kafka-rolling-restart ", line), line

@@ -1,6 +1,6 @@
-"""One test for each claim in the README's first list, from the command line to the wire.
+"""One end-to-end test for each claim in the README's first list.
 
-Each fails if its protection is off. The hosts and the cluster are those of `tests/simulation`.
+Each test fails if its safeguard is disabled. The hosts and cluster come from `tests/simulation`.
 """
 
 import shlex
@@ -35,26 +35,20 @@ from tests.support.fakes.sockets import listening
 from tests.support.samples import recorded_configs
 
 SHORT_RUN = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
-HOURS = "log.retention.hours"
+RETENTION_HOURS = "log.retention.hours"
 
 
-def cluster(brokers=3, first=None, **schedule):
-    natures = (first or BrokerBehaviour(), *[BrokerBehaviour()] * (brokers - 1))
-    return CliWorld(Schedule(brokers=natures, **schedule))
-
-
-def stopped_ids(world):
-    return world.stopped_ids
-
-
-def printed(world):
-    return world.output
+def make_world(brokers=3, first_broker=None, **schedule):
+    behaviours = (first_broker or BrokerBehaviour(), *[BrokerBehaviour()] * (brokers - 1))
+    return CliWorld(Schedule(brokers=behaviours, **schedule))
 
 
 @contextmanager
 def recorded_settings(world):
-    """Send the world's DescribeConfigs requests to a node that responds as Kafka 4.1 did. Yield the
-    brokers' properties file."""
+    """Route DescribeConfigs requests to a fake node that replays responses from Kafka 4.1.
+
+    Yield the brokers' server.properties as a dict that the test can edit.
+    """
     topics = recorded_configs.topic_settings()
     state = FakeState(
         broker_settings=recorded_configs.broker_settings(),
@@ -62,122 +56,140 @@ def recorded_settings(world):
         min_isr=dict.fromkeys(topics, 1),
     )
     with FakeKafka(state) as node, closing(KafkaClient(KafkaAccess(), Clock())) as client:
-        wire = world.registry.client
-        wire.running_settings = lambda _at, *request: client.running_settings(
+        simulated_client = world.registry.client
+        simulated_client.running_settings = lambda _address, *request: client.running_settings(
             node.address, *request
         )
-        wire.topic_settings = lambda _at, _topics, *request: client.topic_settings(
+        simulated_client.topic_settings = lambda _address, _topics, *request: client.topic_settings(
             node.address, list(topics), *request
         )
-        running = client.running_settings(node.address, 1, 5)
-        file = dict(running.static)
-        world.file_of = lambda _server: file
-        yield file
+        settings = client.running_settings(node.address, broker_id=1, timeout=5)
+        server_properties = dict(settings.static)
+        world.file_of = lambda _server: server_properties
+        yield server_properties
 
 
-def test_plan_shows_a_change_and_refuses_a_lost_line():
-    world = cluster()
-    with recorded_settings(world) as file:
-        file["num.io.threads"] = "6"
-        del file[HOURS]
+def test_plan_shows_a_changed_setting_and_refuses_a_removed_retention_setting():
+    world = make_world()
+    with recorded_settings(world) as server_properties:
+        server_properties["num.io.threads"] = "6"
+        del server_properties[RETENTION_HOURS]
         with pytest.raises(Refused):
             world.run_cli(*SHORT_RUN)
-    assert "num.io.threads: 4 -> 6" in printed(world)
-    assert "DELETED in topics compacted-and-deleted, plain. Restore log" in printed(world)
-    assert stopped_ids(world) == []
+
+    assert "num.io.threads: 4 -> 6" in world.output
+    assert "DELETED in topics compacted-and-deleted, plain. Restore log" in world.output
+    assert world.stopped_ids == []
 
 
-def test_broker_is_not_started_after_an_upgrade_has_dropped_a_line():
-    world = cluster(post_stop=TaskBehaviour(duration_s=5, on_host=True))
-    with recorded_settings(world) as file:
-        world.on_task_finished = lambda _server, _job: file.pop(HOURS)
-        end = world.run_cli(*SHORT_RUN, "--while-stopped=upgrade")
-    assert (end.exit_code, world.ending.code) == (5, "restart-loses-data")
-    assert stopped_ids(world) == [1] and 1 not in end.eventually_up
+def test_broker_is_not_started_after_an_upgrade_removes_its_retention_setting():
+    world = make_world(post_stop=TaskBehaviour(duration_s=5, on_host=True))
+    with recorded_settings(world) as server_properties:
+        world.on_task_finished = lambda _server, _task: server_properties.pop(RETENTION_HOURS)
+        result = world.run_cli(*SHORT_RUN, "--while-stopped=upgrade")
+
+    assert (result.exit_code, world.ending.code) == (5, "restart-loses-data")
+    assert world.stopped_ids == [1]
+    assert 1 not in result.eventually_up
 
 
 def test_broker_that_comes_back_without_its_data_stops_the_roll():
-    world = cluster(replication_factor=1)
+    world = make_world(replication_factor=1)
     world.high_watermark_of = lambda _server: 0 if world.stops else 1000
-    end = world.run_cli(*SHORT_RUN)
-    assert (end.exit_code, world.ending.code) == (5, "restart-loses-data")
-    assert set(stopped_ids(world)) == {1} and 1 not in end.eventually_up
+    result = world.run_cli(*SHORT_RUN)
+
+    assert (result.exit_code, world.ending.code) == (5, "restart-loses-data")
+    assert set(world.stopped_ids) == {1}
+    assert 1 not in result.eventually_up
 
 
 @pytest.mark.parametrize(
-    ("first", "status"),
+    ("first_broker", "exit_code"),
     [
         (BrokerBehaviour(stop=CommandBehaviour(takes_effect=False)), 4),
         (BrokerBehaviour(start_attempts=(CommandBehaviour(takes_effect=False),) * 9), 5),
     ],
     ids=["stop", "start"],
 )
-def test_command_that_succeeds_without_an_effect_stops_the_roll(first, status):
-    world = cluster(first=first)
-    assert world.run_cli(*SHORT_RUN).exit_code == status
-    assert set(stopped_ids(world)) == {1}
+def test_command_that_succeeds_without_an_effect_stops_the_roll(first_broker, exit_code):
+    world = make_world(first_broker=first_broker)
+    assert world.run_cli(*SHORT_RUN).exit_code == exit_code
+    assert set(world.stopped_ids) == {1}
 
 
 def test_host_starts_its_broker_if_the_tool_is_killed():
-    world = cluster(signals=(Signal(after_stop=1, delay_s=2.0, kill=True),))
-    end = world.run_cli(*SHORT_RUN)
-    assert (end.exit_code, world.starts) == (None, [])
-    assert len(world.servers[0].jvms) == 2 and 1 in end.eventually_up
+    world = make_world(signals=(Signal(after_stop=1, delay_s=2.0, kill=True),))
+    result = world.run_cli(*SHORT_RUN)
+
+    assert result.exit_code is None
+    assert world.starts == []  # the tool itself sent no start command
+    assert len(world.servers[0].jvms) == 2
+    assert 1 in result.eventually_up
 
 
-BROKEN = ["check_broken Invalid value two for configuration min.insync.replicas"]
-BROKEN_STORE = ["check_listener A server", "check_rejection Failed to load SSL keystore"]
+INVALID_SETTING_OUTPUT = ["check_broken Invalid value two for configuration min.insync.replicas"]
+INVALID_KEYSTORE_OUTPUT = ["check_listener A server", "check_rejection Failed to load SSL keystore"]
 
 
-def respond_to_start_check(world, lines):
+def fake_config_check_output(world, lines):
     world.machines[0]._configuration = lambda *_: ("check_begun", *lines, "check_finished")
 
 
-@pytest.mark.parametrize("lines", [BROKEN, BROKEN_STORE], ids=["setting", "key store"])
+@pytest.mark.parametrize(
+    "lines", [INVALID_SETTING_OUTPUT, INVALID_KEYSTORE_OUTPUT], ids=["setting", "key store"]
+)
 def test_broker_that_kafka_would_not_start_is_not_stopped(lines):
-    world = cluster()
-    respond_to_start_check(world, lines)
+    world = make_world()
+    fake_config_check_output(world, lines)
     with pytest.raises(Refused):
         world.run_cli(*SHORT_RUN)
-    assert lines[-1].partition(" ")[2] in printed(world) and stopped_ids(world) == []
+
+    _tag, kafka_error = lines[-1].split(" ", maxsplit=1)
+
+    assert kafka_error in world.output
+    assert world.stopped_ids == []
 
 
 def test_broken_configuration_is_not_forgotten_if_the_next_check_fails():
-    world = cluster()
+    world = make_world()
     machine = world.machines[0]
     restart_plan = world.restart_plan
-
-    run = machine.run
+    run_on_host = machine.run
 
     def reject_once(*_):
-        machine.run = never_respond
-        return "check_begun", *BROKEN, "check_finished"
+        machine.run = drop_config_checks
+        return "check_begun", *INVALID_SETTING_OUTPUT, "check_finished"
 
-    def never_respond(server, command, script):
+    def drop_config_checks(server, command, script):
         if command == "sh -s configuration":
             machine.drops_next_query.add(server)
-        return run(server, command, script)
+        return run_on_host(server, command, script)
 
     def break_file_after_preflight():
         machine._configuration = reject_once
         return restart_plan()
 
     world.restart_plan = break_file_after_preflight
+
     assert world.run_cli(*SHORT_RUN).exit_code == 3
-    assert stopped_ids(world) == []
+    assert world.stopped_ids == []
 
 
 def test_lockout_stops_at_the_first_broker_and_later_runs_do_not_spread_it():
-    world = cluster(brokers=4, has_clients=True, locked_out=(1, 2, 3, 4))
+    # Every broker rejects clients once it has been restarted.
+    world = make_world(brokers=4, has_clients=True, locked_out=(1, 2, 3, 4))
     assert world.run_cli(*SHORT_RUN, "--watch-clients").exit_code == 4
-    assert stopped_ids(world) == [1]
+    assert world.stopped_ids == [1]
+
+    # Ignoring the clients lets one run through, but the next run is blocked again.
     assert world.run_cli(*SHORT_RUN, "--broker-ids=4", "--ignore-clients=*").exit_code == 0
     assert world.run_cli(*SHORT_RUN, "--broker-ids=2,3").exit_code == 3
-    assert world.ending.code == "clients-stalled" and stopped_ids(world) == [1, 4]
+    assert world.ending.code == "clients-stalled"
+    assert world.stopped_ids == [1, 4]
 
 
 def test_parallel_restarts_keep_min_isr():
-    world = cluster(brokers=6, max_unavailable=6)
+    world = make_world(brokers=6, max_unavailable=6)
     assert world.run_cli(*SHORT_RUN, "--max-unavailable=6").exit_code == 0
     assert max(map(len, world.stopped_batches())) > 1
     assert under_min_isr_s(world) == 0
@@ -210,20 +222,23 @@ def test_hosts_are_reached_through_the_jump_host(tmp_path):
     jump_host = JumpHost()
     paramiko.ECDSAKey.generate().write_private_key_file(tmp_path / "key")
     with FakeCluster() as kafka, listening(jump_host.serve) as port:
-        groups = FakeGroups(FastClock(5), count=1)
+        groups = FakeGroups(FastClock(speed=5), count=1)
         groups.coordinator = groups.addresses[0] = kafka.nodes[1].address
         kafka.set_state(groups=groups)
+
         host_key = f"{jump_host.key.get_name()} {jump_host.key.get_base64()}"
         (tmp_path / "known").write_text(f"[127.0.0.1]:{port} {host_key}\n")
         (tmp_path / "config").write_text(
             f"Host 127.0.0.2\n  Port {port}\n  ProxyJump 127.0.0.1:{port}\n"
             f"Host *\n  IdentityFile {tmp_path}/key\n  UserKnownHostsFile {tmp_path}/known\n"
         )
+
         server = "{}:{}".format(*kafka.nodes[1].address)
         options = f"--bootstrap-server {server} --ssh-config {tmp_path}/config -b 2 --dry-run"
         command = [sys.executable, "-m", "kafka_rolling_restart", *shlex.split(options)]
-        finished = subprocess.run(command, capture_output=True, text=True, timeout=60)
-    assert jump_host.destinations == {("127.0.0.2", port)}, finished.stdout + finished.stderr
+        process = subprocess.run(command, capture_output=True, text=True, timeout=60)
+
+    assert jump_host.destinations == {("127.0.0.2", port)}, process.stdout + process.stderr
 
 
 KAFKA_UTILS_TASK = """
@@ -252,13 +267,14 @@ def test_cluster_file_and_task_of_kafka_utils_work(task_directory):
         *SHORT_RUN,
     ]
     argv += ["--task=note", "--task-args=hosts.txt"]
-    world = cluster()
+    world = make_world()
 
     def set_up(_argv):
-        setup = make_setup(parse(argv), argv, {}, None, world.report)
+        setup = make_setup(parse(argv), argv, environ={}, ask=None, report=world.report)
         hosts = SimulatedHostFactory(**{**vars(setup.hosts), "clock": world.clock}, world=world)
         return replace(setup, registry=world.registry, hosts=hosts)
 
     world._setup = set_up
+
     assert world.run_cli().exit_code == 0
     assert (task_directory / "hosts.txt").read_text() == "n1n2n3"

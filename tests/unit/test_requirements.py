@@ -8,13 +8,13 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.version import Version
 
-SETUP = Path(__file__).parents[2] / "setup.py"
+SETUP_PY = Path(__file__).parents[2] / "setup.py"
 
 
 def requirements() -> dict[str, Requirement]:
     (lines,) = (
         ast.literal_eval(node.value)
-        for node in ast.walk(ast.parse(SETUP.read_text(encoding="utf-8")))
+        for node in ast.walk(ast.parse(SETUP_PY.read_text(encoding="utf-8")))
         if isinstance(node, ast.keyword) and node.arg == "install_requires"
     )
     return {requirement.name: requirement for requirement in map(Requirement, lines)}
@@ -24,6 +24,6 @@ def requirements() -> dict[str, Requirement]:
     ("name", "untested"), [("kafka-python", "3.1"), ("kazoo", "2.12"), ("paramiko", "5.2")]
 )
 def test_only_tested_releases_are_allowed(name: str, untested: str) -> None:
-    allowed = requirements()[name].specifier
-    assert Version(version(name)) in allowed
-    assert Version(untested) not in allowed
+    allowed_versions = requirements()[name].specifier
+    assert Version(version(name)) in allowed_versions
+    assert Version(untested) not in allowed_versions

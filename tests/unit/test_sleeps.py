@@ -1,4 +1,4 @@
-"""A test that sleeps is found: see conftest.py."""
+"""The no_long_sleep fixture in conftest.py fails any test that sleeps for too long."""
 
 import sys
 import threading
@@ -9,13 +9,14 @@ import pytest
 from tests.support.sleeps import Sleeps
 
 
-@pytest.mark.skipif(sys.version_info < (3, 13), reason="Python tells of a sleep since 3.13")
+@pytest.mark.skipif(sys.version_info < (3, 13), reason="auditing time.sleep needs Python 3.13")
 def test_a_test_whose_thread_sleeps_for_long_fails(
     request: pytest.FixtureRequest, sleeps: Sleeps
 ) -> None:
-    assert "no_long_sleep" in request.fixturenames  # every test has it
+    assert "no_long_sleep" in request.fixturenames  # the fixture applies to every unit test
     time.sleep(0.001)
     sleeps.check()
+
     thread = threading.Thread(target=time.sleep, args=(0.11,))
     thread.start()
     thread.join()

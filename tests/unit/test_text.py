@@ -1,4 +1,4 @@
-"""What comes from outside, on its way to a terminal, a log and the report."""
+"""Untrusted text is sanitised and secrets are masked before they reach any output."""
 
 import logging
 import re
@@ -38,100 +38,127 @@ from tests.support.local.terminal import terminal
 from tests.support.samples import recorded_configs
 from tests.support.samples.progress import STOPPING
 
-HOSTILE = "`hook --token hunter2` \x1b[2J\x1b]52;c;aGk=\x07\x9b1m\rall healthy\n\u202edlrow\u2028"
-HOST = Broker(1, f"n1{HOSTILE}", f"a{HOSTILE}")
+UNSAFE_TEXT = (
+    "`hook --token hunter2` \x1b[2J\x1b]52;c;aGk=\x07\x9b1m\rall healthy\n\u202edlrow\u2028"
+)
+UNSAFE_BROKER = Broker(1, f"n1{UNSAFE_TEXT}", f"a{UNSAFE_TEXT}")
 RECORDS = tuple(
-    Record(HOST, state, problem=HOSTILE, start_by_hand=f"ssh n1 {HOSTILE}", stopped_at=1001.0)
+    Record(
+        UNSAFE_BROKER,
+        state,
+        problem=UNSAFE_TEXT,
+        start_by_hand=f"ssh n1 {UNSAFE_TEXT}",
+        stopped_at=1001.0,
+    )
     for state in State
 )
 PROGRESS = Progress(
-    1000.0,
-    1000.0,
-    RECORDS,
-    brokers=(HOST,),
-    detail=HOSTILE,
+    now=1000.0,
+    began=1000.0,
+    records=RECORDS,
+    brokers=(UNSAFE_BROKER,),
+    detail=UNSAFE_TEXT,
     health=Health.UNHEALTHY,
-    reasons=(Reason("a", f"no metrics of broker 1: {HOSTILE}"),),
+    reasons=(Reason("a", f"no metrics of broker 1: {UNSAFE_TEXT}"),),
     count=3,
 )
 
 
-def is_harmless(text: str) -> bool:
+def is_sanitised(text: str) -> bool:
     return all(line.isprintable() for line in text.split("\n")) and "\nall healthy" not in text
 
 
 @given(st.text())
 def test_any_text_is_sanitised_to_one_printable_line(text: str) -> None:
-    assert printable(one_line(text)).isprintable() and len(printable(text)) == len(text)
+    assert printable(one_line(text)).isprintable()
+    assert len(printable(text)) == len(text)
 
 
 def test_printable_text_is_unchanged_and_long_text_is_truncated() -> None:
     assert printable("größe: 3 äpfel, 日本") == "größe: 3 äpfel, 日本"
-    assert shorten("x" * 1000, 10) == "x" * (10 - len(CUT)) + CUT
+    assert shorten("x" * 1000, most=10) == "x" * (10 - len(CUT)) + CUT
 
 
-# all ways to a terminal or a log
-TELL: dict[str, Callable[[Report], None]] = {
-    "news": lambda report: report.say(HOSTILE, HOSTILE),
-    "a step": lambda report: report.step(HOSTILE),
-    "a detail": lambda report: report.detail(HOSTILE, HOSTILE),
-    "a warning": lambda report: report.warn(HOSTILE, code="no-metrics"),
+# Every method through which text can reach a terminal or a log.
+OUTPUT_METHODS: dict[str, Callable[[Report], None]] = {
+    "news": lambda report: report.say(UNSAFE_TEXT, UNSAFE_TEXT),
+    "a step": lambda report: report.step(UNSAFE_TEXT),
+    "a detail": lambda report: report.detail(UNSAFE_TEXT, UNSAFE_TEXT),
+    "a warning": lambda report: report.warn(UNSAFE_TEXT, code="no-metrics"),
     "logging": lambda report: Bridge(report).handle(
-        logging.LogRecord(HOSTILE, logging.DEBUG, "file", 1, HOSTILE, (), None)
+        logging.LogRecord(UNSAFE_TEXT, logging.DEBUG, "file", 1, UNSAFE_TEXT, (), None)
     ),
-    "the plan": lambda report: report.plan([PlanRow("1", HOST, HOSTILE, HOSTILE, HOSTILE)]),
-    "the summary": lambda report: report.summary(PROGRESS, FinalState(), HOSTILE),
-    "a question": lambda report: report.ask(HOSTILE),
-    "a signal": lambda report: report.signal(HOSTILE),
-    "keys": lambda report: report.show_keys(Keys(HOSTILE)),
-    "a traceback": lambda report: report.traceback(ValueError(HOSTILE)),
-    "the last lines": lambda report: report.end(Outcome(5, HOSTILE, commands=(HOSTILE,))),
+    "the plan": lambda report: report.plan(
+        [PlanRow("1", UNSAFE_BROKER, UNSAFE_TEXT, UNSAFE_TEXT, UNSAFE_TEXT)]
+    ),
+    "the summary": lambda report: report.summary(PROGRESS, FinalState(), UNSAFE_TEXT),
+    "a question": lambda report: report.ask(UNSAFE_TEXT),
+    "a signal": lambda report: report.signal(UNSAFE_TEXT),
+    "keys": lambda report: report.show_keys(Keys(UNSAFE_TEXT)),
+    "a traceback": lambda report: report.traceback(ValueError(UNSAFE_TEXT)),
+    "the last lines": lambda report: report.end(
+        Outcome(status=5, message=UNSAFE_TEXT, commands=(UNSAFE_TEXT,))
+    ),
     **{
         f"the live view: {step.value}": lambda report, step=step: report.progress(
-            replace(PROGRESS, step=step, nodes=(replace(HOST, id=2),))
+            replace(PROGRESS, step=step, nodes=(replace(UNSAFE_BROKER, id=2),))
         )
         for step in Step
     },
 }
-# commands to run, and prompts, which have no text from an option or a host
-UNMASKED = ("the summary", "the last lines", "a question")
-# what the live view itself sends: colours, and the way back to the beginning of its area
-OURS = re.compile(r"\x1b\[(?:[\d;]*m|\d+A|K|J)|\r(?=\x1b|\n)")
+# Commands for the operator to run are not masked. Neither are prompts, which contain no text
+# from an option or a host.
+UNMASKED_METHODS = ("the summary", "the last lines", "a question")
+# The escape sequences that the live view itself uses, for colours and for redrawing.
+LIVE_VIEW_ESCAPES = re.compile(r"\x1b\[(?:[\d;]*m|\d+A|K|J)|\r(?=\x1b|\n)")
 
 
-@pytest.mark.parametrize("way", TELL)
+@pytest.mark.parametrize("method", OUTPUT_METHODS)
 def test_control_characters_in_host_output_are_removed(
-    way: str, capfd: pytest.CaptureFixture[str]
+    method: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    plain = Report(Writer(PlainScreen()), verbose=2)
-    TELL[way](plain)
-    plain.close()
-    shown = capfd.readouterr()
-    assert is_harmless(shown.out + shown.err)
-    may_show_secret = way in UNMASKED
-    assert may_show_secret or "hunter2" not in shown.out + shown.err
-    for columns in (30, 80):
-        with terminal(columns=columns, has_signs=True) as seen:
-            seen.show(STOPPING)
-            live = Report(Writer(seen.screen), verbose=2)
-            TELL[way](live)
-            live.progress(replace(PROGRESS, step=Step.ENDED))
-            live.flush()
-            assert seen.lines is not None
-            shown_live = OURS.sub("", seen.raw.decode())
-            assert all(line.isprintable() for line in shown_live.split("\n"))
-            assert may_show_secret or "hunter2" not in shown_live
+    plain_report = Report(Writer(PlainScreen()), verbose=2)
+    OUTPUT_METHODS[method](plain_report)
+    plain_report.close()
+    stdout, stderr = capfd.readouterr()
+    assert is_sanitised(stdout + stderr)
+
+    if method not in UNMASKED_METHODS:
+        assert "hunter2" not in stdout + stderr
 
 
-def test_control_characters_in_arguments_are_removed(capsys: pytest.CaptureFixture[str]) -> None:
-    for option in ("--explain", "--max-unavailable", "--order"):
-        with pytest.raises(SystemExit):
-            parse([option, HOSTILE])
-        said = capsys.readouterr().err
-        assert "[2J" in said and is_harmless(said)
+@pytest.mark.parametrize("method", OUTPUT_METHODS)
+@pytest.mark.parametrize("columns", [30, 80])
+def test_control_characters_in_host_output_are_removed_from_the_live_view(
+    method: str, columns: int
+) -> None:
+    with terminal(columns=columns, has_signs=True) as fake_terminal:
+        fake_terminal.show(STOPPING)
+        live_report = Report(Writer(fake_terminal.screen), verbose=2)
+        OUTPUT_METHODS[method](live_report)
+        live_report.progress(replace(PROGRESS, step=Step.ENDED))
+        live_report.flush()
+
+        assert fake_terminal.lines is not None  # reading `lines` collects the pending output
+        live_output = LIVE_VIEW_ESCAPES.sub("", fake_terminal.raw.decode())
+        assert all(line.isprintable() for line in live_output.split("\n"))
+        if method not in UNMASKED_METHODS:
+            assert "hunter2" not in live_output
 
 
-def failing(text: str) -> Exception:
+@pytest.mark.parametrize("option", ["--explain", "--max-unavailable", "--order"])
+def test_control_characters_in_arguments_are_removed(
+    capsys: pytest.CaptureFixture[str], option: str
+) -> None:
+    with pytest.raises(SystemExit):
+        parse([option, UNSAFE_TEXT])
+    stderr = capsys.readouterr().err
+
+    assert "[2J" in stderr
+    assert is_sanitised(stderr)
+
+
+def encoding_error_for(text: str) -> Exception:
     try:
         text.encode()
     except UnicodeEncodeError as error:
@@ -140,9 +167,10 @@ def failing(text: str) -> Exception:
 
 
 def test_password_in_an_exception_is_not_shown() -> None:
-    error = failing("hunter2\udcff")
-    assert "hunter2" in repr(error)  # so that is never shown
-    assert "hunter2" not in describe(error) and "hunter2" not in describe_all(error)
+    error = encoding_error_for("hunter2\udcff")
+    assert "hunter2" in repr(error)  # which is why the tool never prints an exception's repr
+    assert "hunter2" not in describe(error)
+    assert "hunter2" not in describe_all(error)
     assert describe(RuntimeError("password=hunter2")) == "RuntimeError: password=***"
     assert describe(RuntimeError()) == "RuntimeError"
 
@@ -151,17 +179,18 @@ def test_traceback_includes_locations_and_causes() -> None:
     writer = CapturedOutput()
     try:
         try:
-            failing("plain")
+            encoding_error_for("plain")  # raises AssertionError, because the text is valid
         except AssertionError as error:
             raise ValueError("boom") from error
     except ValueError as error:
         Report(writer).traceback(error)
-    told = "".join(writer.errors)
-    assert told.count("test_text.py") >= 3
-    assert "ValueError: boom" in told.partition("AssertionError: plain")[2]
+    stderr = "".join(writer.errors)
+
+    assert stderr.count("test_text.py") >= 3
+    assert "ValueError: boom" in stderr.partition("AssertionError: plain")[2]
 
 
-DEFECT = """
+CRASHING_SCRIPT = """
 import threading
 import kafka_rolling_restart.main as main, kafka_rolling_restart.__main__ as command
 
@@ -181,17 +210,19 @@ command.run()
 
 
 def test_uncaught_exception_is_sanitised_in_any_thread() -> None:
-    done = subprocess.run(
-        [sys.executable, "-c", DEFECT], capture_output=True, text=True, timeout=30
+    process = subprocess.run(
+        [sys.executable, "-c", CRASHING_SCRIPT], capture_output=True, text=True, timeout=30
     )
-    assert done.returncode == 1 and is_harmless(done.stderr)
-    assert done.stderr.splitlines().count("RuntimeError: ?[2Jpassword=***") == 2
+    assert process.returncode == 1
+    assert is_sanitised(process.stderr)
+    assert process.stderr.splitlines().count("RuntimeError: ?[2Jpassword=***") == 2
 
 
 def test_a_secret_is_masked_in_a_command_that_was_quoted_again() -> None:
     for command in "hook --token 'open sesame' && true", "hook password='open sesame' && true":
-        shown = masked(shlex.join(["sh", "-c", command]))
-        assert "sesame" not in shown and shown.endswith(" && true'")
+        masked_text = masked(shlex.join(["sh", "-c", command]))
+        assert "sesame" not in masked_text
+        assert masked_text.endswith(" && true'")
 
 
 @pytest.mark.parametrize(
@@ -216,8 +247,8 @@ def test_prose_about_secrets_is_not_masked(message: str) -> None:
 )
 def test_message_keeps_its_text_around_a_masked_command(command: str) -> None:
     message = f"`{command}`: exit 1"
-    shown = masked_message(message.format("me:hunter2"))
-    assert shown == masked_message(shown) == message.format("***")
+    masked_text = masked_message(message.format("me:hunter2"))
+    assert masked_text == masked_message(masked_text) == message.format("***")
 
 
 LISTENERS = {
@@ -227,13 +258,15 @@ LISTENERS = {
 
 
 def test_kafkas_settings_pass_the_mask_unchanged() -> None:
+    # The first synonym of a setting holds its effective value.
     values = {name: synonyms[0][1] for name, synonyms in recorded_configs.broker_settings().items()}
     for name, value in (values | LISTENERS).items():
         texts = [f"prod-auth: change on broker 1: {name}: (not set) -> {value or '(hidden)'}"]
         if value:
             command = f"kafka-configs.sh --add-config {shlex.quote(f'{name}=[{value}]')}"
             texts += [command, f"To change that: `{command}`"]
-            assert masked(command) == command and not has_secret(command)
+            assert masked(command) == command
+            assert not has_secret(command)
         assert list(map(masked_message, texts)) == texts
 
 

@@ -1,5 +1,4 @@
-"""The page on troubleshooting against the source that says its codes, and what --explain prints of
-it."""
+"""The troubleshooting page and --explain cover exactly the message codes in the source."""
 
 import ast
 import re
@@ -22,75 +21,77 @@ from kafka_rolling_restart.roll.outcome import ADVICE
 from tests.support.readers import manual
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
-CODE = re.compile(r"[a-z0-9]+(-[a-z0-9]+)*\Z")
+CODE_PATTERN = re.compile(r"[a-z0-9]+(-[a-z0-9]+)*\Z")
 CATALOGUE = list(entries())
 
 
 @cache
-def trees() -> dict[str, ast.Module]:
-    """Return each file of the source."""
+def syntax_trees() -> dict[str, ast.Module]:
+    """Map the path of each source file to its syntax tree."""
     return {
         str(file.relative_to(PACKAGE)): ast.parse(file.read_text(encoding="utf-8"))
         for file in PACKAGE.rglob("*.py")
     }
 
 
-def constants(tree: ast.Module) -> dict[str, str]:
-    """Return the strings that have a name in a module."""
-    found: dict[str, str] = {}
+def string_constants(tree: ast.Module) -> dict[str, str]:
+    """Return a module's top-level string constants by name."""
+    constants: dict[str, str] = {}
     for node in tree.body:
         if isinstance(node, ast.Assign) and isinstance(node.targets[0], ast.Name):
             value = getattr(node.value, "value", None)
             if isinstance(value, str):
-                found[node.targets[0].id] = value
-    return found
+                constants[node.targets[0].id] = value
+    return constants
 
 
-def strings(node: ast.AST, named: dict[str, str]) -> Iterator[str]:
-    """Yield the strings in an expression, those that stand in it by name included."""
-    for one in ast.walk(node):
-        if isinstance(one, ast.Constant) and isinstance(one.value, str):
-            yield one.value
-        elif isinstance(one, ast.Name) and one.id in named:
-            yield named[one.id]
+def strings_in(node: ast.AST, constants: dict[str, str]) -> Iterator[str]:
+    """Yield the string literals in an expression, and the values of the constants that it uses."""
+    for child in ast.walk(node):
+        if isinstance(child, ast.Constant) and isinstance(child.value, str):
+            yield child.value
+        elif isinstance(child, ast.Name) and child.id in constants:
+            yield constants[child.id]
 
 
-def names_a_code(node: ast.AST) -> bool:
-    """Tell whether a node of the syntax tree takes a code: an argument, a name, a function."""
+def sets_message_code(node: ast.AST) -> bool:
+    """Return whether a node assigns to ``code``, is a ``code`` argument or calls `with_code`."""
     if isinstance(node, ast.Assign):
         targets = [part for target in node.targets for part in ast.walk(target)]
-        return any(getattr(one, "id", getattr(one, "attr", "")) == "code" for one in targets)
+        return any(getattr(child, "id", getattr(child, "attr", "")) == "code" for child in targets)
     if isinstance(node, ast.Call):
         return getattr(node.func, "id", "") == "with_code"
     return getattr(node, "arg", "") == "code"
 
 
-def said() -> set[str]:
-    """Return every code that the source can say."""
+def codes_in_source() -> set[str]:
+    """Return every message code that the tool can print."""
     return {advice.code for advice in ADVICE.values()} | {
-        one
-        for tree in trees().values()
+        text
+        for tree in syntax_trees().values()
         for node in ast.walk(tree)
-        if names_a_code(node)
-        for one in strings(node, constants(tree))
-        if CODE.match(one)
+        if sets_message_code(node)
+        for text in strings_in(node, string_constants(tree))
+        if CODE_PATTERN.match(text)
     }
 
 
 def test_entries_match_the_codes_in_the_source() -> None:
-    assert sorted(entry.code for entry in CATALOGUE) == sorted(said())
+    assert sorted(entry.code for entry in CATALOGUE) == sorted(codes_in_source())
 
 
 def test_each_entry_is_well_formed() -> None:
     for entry in CATALOGUE:
-        assert CODE.match(entry.code)
-        assert entry.title and not entry.title.endswith(".") and entry.means and entry.look, entry
+        assert CODE_PATTERN.match(entry.code)
+        assert entry.title, entry
+        assert not entry.title.endswith("."), entry
+        assert entry.means, entry
+        assert entry.look, entry
         for text in (entry.title, entry.means, entry.look):
             assert text.count("`") % 2 == 0, text
-            plain = re.sub(r"`[^`]+`", "", text)
-            assert "--" not in plain and not re.search(r"[*_|]|:\w+:", plain), (
-                f"mark what is typed with backticks: {text}"
-            )
+            prose = re.sub(r"`[^`]+`", "", text)
+            assert "--" not in prose, f"put options in backticks: {text}"
+            assert not re.search(r"[*_|]|:\w+:", prose), f"put RST syntax in backticks: {text}"
 
 
 def test_explanation_has_meaning_checks_and_commands() -> None:
@@ -98,114 +99,157 @@ def test_explanation_has_meaning_checks_and_commands() -> None:
     assert entry is not None
     text = explained(entry)
     assert text.startswith("stop-had-no-effect: ")
-    for head in ("What it means:", "What to check:", "What to run:"):
-        assert head in text
+
+    for heading in ("What it means:", "What to check:", "What to run:"):
+        assert heading in text
     assert "    ssh HOST sudo service kafka stop\n" in text
 
 
 def test_code_is_found_with_or_without_brackets() -> None:
-    assert find("[no-metrics]") is find("no-metrics") is not None
+    entry = find("no-metrics")
+    assert entry is not None
+    assert find("[no-metrics]") is entry
     assert find("no-metric") is None
 
 
 def test_unknown_code_suggests_the_closest_matches() -> None:
     assert suggestions("stop-no-effect")[0] == "stop-had-no-effect"
     assert "under-replicated" in suggestions("replicated")
-    assert suggestions("nonsense") == [] == suggestions("")
+    assert suggestions("nonsense") == []
+    assert suggestions("") == []
 
 
-def rows_of_the_list() -> list[str]:
+def listed_codes() -> list[str]:
     """Return the codes that --explain lists, in their order."""
     lines = [line for line in listed().splitlines()[1:] if line.startswith("  ")]
     return [line.split()[0] for line in lines]
 
 
 def test_list_has_one_row_per_code_in_the_source() -> None:
-    assert sorted(rows_of_the_list()) == sorted(said())
+    assert sorted(listed_codes()) == sorted(codes_in_source())
 
 
-def test_the_table_of_the_page_has_the_titles_of_its_entries() -> None:
+def test_overview_table_uses_the_same_titles_as_the_entries() -> None:
     page = (PACKAGE / "troubleshooting.rst").read_text(encoding="utf-8")
     rows = ROW.findall(page.replace("``", "`"))
     assert len(rows) > 15
+
     titles = {entry.code: re.sub(r" \((warning|note)\)$", "", entry.title) for entry in CATALOGUE}
     assert [(code, title) for code, _, title in rows if titles.get(code) != title] == []
 
 
 def test_explain_5_prints_the_steps_of_the_guide() -> None:
     section = manual.page("recovery.rst").partition("\nA broker may be down\n")[2]
-    steps = section.partition("\n1. ")[2].partition("\n\n")[0].replace("``", "`")
-    assert steps and explain_exit_code("5").partition("\n1. ")[2].split() == steps.split()
+    first_step_marker = "\n1. "
+    guide_steps = section.partition(first_step_marker)[2].partition("\n\n")[0]
+    printed_steps = explain_exit_code("5").partition(first_step_marker)[2]
+
+    assert guide_steps
+    assert printed_steps.split() == guide_steps.replace("``", "`").split()
 
 
 def exits_with_code_5(node: ast.AST) -> bool:
-    """Return whether a node of the syntax tree makes the end of a run that leaves a broker down."""
+    """Return whether a syntax node constructs a `BrokerDown` error."""
     return isinstance(node, ast.Call) and getattr(node.func, "id", "") == "BrokerDown"
 
 
 def codes_of_exit_code_5() -> set[str]:
-    """Return the codes of these ends. If the code is the variable ``code``, each value counts that
-    its function assigns to it."""
-    everywhere = {name: text for tree in trees().values() for name, text in constants(tree).items()}
-    found = set[str]()
-    for tree in trees().values():
-        named = {**everywhere, **constants(tree)}
+    """Return the message codes of all `BrokerDown` errors.
+
+    If a call passes the variable ``code``, include every value that its function assigns to it.
+    """
+    all_constants = {
+        name: text
+        for tree in syntax_trees().values()
+        for name, text in string_constants(tree).items()
+    }
+    message_codes = set[str]()
+    for tree in syntax_trees().values():
+        constants = {**all_constants, **string_constants(tree)}
         for function in [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)]:
             nodes = list(ast.walk(function))
-            ends = [node for node in nodes if exits_with_code_5(node)]
-            codes = [
-                part for end in ends for part in ast.iter_child_nodes(end) if names_a_code(part)
+            calls = [node for node in nodes if exits_with_code_5(node)]
+            code_nodes = [
+                part
+                for call in calls
+                for part in ast.iter_child_nodes(call)
+                if sets_message_code(part)
             ]
-            if any(getattr(getattr(code, "value", None), "id", "") == "code" for code in codes):
-                codes += [
-                    node for node in nodes if isinstance(node, ast.Assign) and names_a_code(node)
+            if any(
+                getattr(getattr(code, "value", None), "id", "") == "code" for code in code_nodes
+            ):
+                code_nodes += [
+                    node
+                    for node in nodes
+                    if isinstance(node, ast.Assign) and sets_message_code(node)
                 ]
-            found |= {text for code in codes for text in strings(code, named) if CODE.match(text)}
-    return found | {advice.code for advice in ADVICE.values()}
+            message_codes |= {
+                text
+                for code in code_nodes
+                for text in strings_in(code, constants)
+                if CODE_PATTERN.match(text)
+            }
+    return message_codes | {advice.code for advice in ADVICE.values()}
 
 
 def test_the_list_begins_with_each_code_of_exit_code_5() -> None:
-    first = {entry.code for entry in CATALOGUE if entry.may_be_down == "yes, exit code 5"}
-    assert first == codes_of_exit_code_5()
-    assert set(rows_of_the_list()[: len(first)]) == first
+    broker_down_codes = {
+        entry.code for entry in CATALOGUE if entry.may_be_down == "yes, exit code 5"
+    }
+    assert broker_down_codes == codes_of_exit_code_5()
+    assert set(listed_codes()[: len(broker_down_codes)]) == broker_down_codes
 
 
-# What ends a run or becomes a problem, a note or a reason; and what is told, though the run goes
-# on.
-TELLING = {
-    *("UsageError", "Refused", "EndedEarly", "BrokerDown", "LockHeld", "ProgramBug", "SshError"),
-    *("ZooKeeperUnavailable", "ZooKeeperDenied", "RegistryDenied", "Problem", "Reason"),
-    *("warn", "_warn", "error"),
+# The errors, problems, reasons and warnings that must carry a message code.
+CALLS_THAT_NEED_A_CODE = {
+    "UsageError",
+    "Refused",
+    "EndedEarly",
+    "BrokerDown",
+    "LockHeld",
+    "ProgramBug",
+    "SshError",
+    "ZooKeeperUnavailable",
+    "ZooKeeperDenied",
+    "RegistryDenied",
+    "Problem",
+    "Reason",
+    "warn",
+    "_warn",
+    "error",
 }
-# Receivers that have no codes: argparse's own, of which there is one code, logging, and what names
-# the errors of Kafka.
-OTHERS = {"parser", "LOG", "super", "session"}
-# how many arguments there are where the code is one by its place
-PLACES = {"Reason": 4, "Problem": 2, "Outcome": 3}
+# Calls on these objects need no code. All argparse errors share one code, log records have none,
+# and a session only looks up the names of Kafka's errors.
+EXEMPT_RECEIVERS = {"parser", "LOG", "super", "session"}
+# These classes also accept the code as a positional argument, at this position (counted from 1).
+CODE_POSITIONS = {"Reason": 4, "Problem": 2, "Outcome": 3}
 
 
 def is_without_code(call: ast.Call) -> bool:
-    """Tell whether something is told without a code."""
+    """Return whether a call reports an error or a warning without a message code."""
     function = call.func
     name = getattr(function, "id", getattr(function, "attr", ""))
     receiver = getattr(getattr(function, "value", None), "id", "")
-    if receiver in OTHERS or name not in TELLING | {"Outcome"}:
+    if receiver in EXEMPT_RECEIVERS or name not in CALLS_THAT_NEED_A_CODE | {"Outcome"}:
         return False
-    return all(one.arg != "code" for one in call.keywords) and len(call.args) < PLACES.get(name, 99)
+    has_keyword_code = any(keyword.arg == "code" for keyword in call.keywords)
+    has_positional_code = name in CODE_POSITIONS and len(call.args) >= CODE_POSITIONS[name]
+    return not (has_keyword_code or has_positional_code)
 
 
 def test_every_error_and_warning_has_a_code() -> None:
-    wrong = [
+    calls_without_code = [
         f"{name}, line {node.lineno}"
-        for name, tree in trees().items()
+        for name, tree in syntax_trees().items()
         for node in ast.walk(tree)
         if isinstance(node, ast.Call) and is_without_code(node)
     ]
-    assert wrong == []
+    assert calls_without_code == []
 
 
 def test_a_code_of_an_old_report_is_explained() -> None:
     for code in RETIRED:
         entry = find(f"[{code}]")
-        assert entry is not None and "Only earlier versions" in explained(entry)
-        assert code not in [one.code for one in entries()]
+        assert entry is not None
+        assert "Only earlier versions" in explained(entry)
+        assert code not in [current_entry.code for current_entry in entries()]

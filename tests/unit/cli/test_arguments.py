@@ -1,5 +1,4 @@
 import os
-import re
 import shlex
 import subprocess
 import sys
@@ -18,69 +17,112 @@ from kafka_rolling_restart.settings.access import MetricName
 from kafka_rolling_restart.settings.run import ClusterConfig
 
 
-def said_at_the_end(words: list[str], capsys: pytest.CaptureFixture[str]) -> str:
-    """Return the one line that is said of a command line that is wrong."""
-    with pytest.raises(SystemExit) as end:
-        parse(words)
+def usage_error_for(argv: list[str], capsys: pytest.CaptureFixture[str]) -> str:
+    """Assert that parsing exits with code 2, and return the one-line error."""
+    with pytest.raises(SystemExit) as raised:
+        parse(argv)
     (line,) = capsys.readouterr().err.splitlines()
-    assert end.value.code == 2
+    assert raised.value.code == 2
     return line
 
 
 def test_documented_defaults_are_unchanged() -> None:
     options = parse(["--cluster-type", "main"])
-    known = {
-        **{"check_interval": 10, "check_count": 12, "unhealthy_time_limit": 600, "skip": 0},
-        **{"stop_command": "service kafka stop", "start_command": "service kafka start"},
-        **{"jmxproxy_port": 9090, "jmxproxy_prefix": "jmxproxy/localhost:9099/"},
-        **{"no_confirm": False, "verbose": 0, "metrics_timeout": 30},
+    defaults = {
+        "check_interval": 10,
+        "check_count": 12,
+        "unhealthy_time_limit": 600,
+        "skip": 0,
+        "stop_command": "service kafka stop",
+        "start_command": "service kafka start",
+        "jmxproxy_port": 9090,
+        "jmxproxy_prefix": "jmxproxy/localhost:9099/",
+        "no_confirm": False,
+        "verbose": 0,
+        "metrics_timeout": 30,
     }
-    assert {name: getattr(options, name) for name in known} == known
+    assert {name: getattr(options, name) for name in defaults} == defaults
 
 
-WRONG = r"""
---skip -1 | --check-interval -1 | --check-interval nan | --unhealthy-time-limit inf
---jmxproxy-port 70000 | --jmxproxy-prefix //x/y | --order 1 | --if-newer=~/x | --if-newer='/a
-b' | --broker-ids 1,1 | --broker-ids '' | --broker-ids 1,x | --broker-ids 3-1 | --broker-ids 1-3,2
---broker-ids -3 | --broker-ids 0-100000 | --exclude 1,1 | --stop-after 6.00 | --stop-after 24:00
---stop-after 2026-12-18T06:00:00 | --started-before 2026-11-24T03:00:00
---ssh-port 0 | --ssh-user -oProxyCommand=x | --ssh-user 'a b'
---ssh-host bastion | --ssh-host {host}.{domain} | --ssh-host {{host}}
-"""
+@pytest.mark.parametrize(
+    "invalid_argument",
+    [
+        "--skip -1",
+        "--check-interval -1",
+        "--check-interval nan",
+        "--unhealthy-time-limit inf",
+        "--jmxproxy-port 70000",
+        "--jmxproxy-prefix //x/y",
+        "--order 1",
+        "--if-newer=~/x",
+        "--if-newer='/a\nb'",
+        "--broker-ids 1,1",
+        "--broker-ids ''",
+        "--broker-ids 1,x",
+        "--broker-ids 3-1",
+        "--broker-ids 1-3,2",
+        "--broker-ids -3",
+        "--broker-ids 0-100000",
+        "--exclude 1,1",
+        "--stop-after 6.00",
+        "--stop-after 24:00",
+        "--stop-after 2026-12-18T06:00:00",
+        "--started-before 2026-11-24T03:00:00",
+        "--ssh-port 0",
+        "--ssh-user -oProxyCommand=x",
+        "--ssh-user 'a b'",
+        "--ssh-host bastion",
+        "--ssh-host {host}.{domain}",
+        "--ssh-host {{host}}",
+    ],
+)
+def test_invalid_argument_exits_with_code_2(
+    invalid_argument: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    argv = shlex.split(invalid_argument)
+    option_name = argv[0].partition("=")[0]
+    assert option_name in usage_error_for(["-t", "main", *argv], capsys)
 
 
-def test_invalid_argument_exits_with_code_2(capsys: pytest.CaptureFixture[str]) -> None:
-    for wrong in re.split(r" \| |\n(?=--)", WRONG.strip()):
-        words = shlex.split(wrong)
-        assert words[0].partition("=")[0] in said_at_the_end(["-t", "main", *words], capsys)
+RUN_STARTED_AT = datetime(2026, 11, 24, 3, 0, tzinfo=timezone.utc)
+WORKING_DIRECTORY = os.getcwd()
+CLUSTER = ClusterConfig(type="main", name="main", zookeeper="", broker_list=(), path=None)
 
 
-BEGAN = datetime(2026, 11, 24, 3, 0, tzinfo=timezone.utc)
-HERE = os.getcwd()
-CLUSTER = ClusterConfig("main", "main", "", (), None)
+def resume_arguments(argv: str | list[str], began: datetime | None = RUN_STARTED_AT) -> str:
+    """Return the resume command for brokers 2 and 3, without the program name."""
+    options = parse(argv.split() if isinstance(argv, str) else argv)
+    call = replace(call_of(options, options, CLUSTER), program="krr")
+    return resume_line(call, began=began, ids=[2, 3]).removeprefix("krr ")
 
 
-def resumed(words: str | list[str], began: datetime | None = BEGAN) -> str:
-    """Return the command that goes on with two brokers, without the program."""
-    typed = parse(words.split() if isinstance(words, str) else words)
-    call = replace(call_of(typed, typed, CLUSTER), program="krr")
-    return resume_line(call, began, [2, 3]).removeprefix("krr ")
-
-
+@pytest.mark.parametrize(
+    ("option", "changes_directory"),
+    [
+        ("--ssh-config=x", True),
+        ("--command-config x/y", True),
+        ("--jmxproxy-ca x", True),
+        ("--task x", True),
+        ("--report x", True),
+        ("--notify ./x", True),
+        ("--check-command ./x", True),
+        ("--report /tmp/x", False),
+        ("--report=~/x", False),
+    ],
+)
 def test_resume_command_changes_directory_for_relative_paths(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, option: str, changes_directory: bool
 ) -> None:
     monkeypatch.setattr("sys.argv", ["krr"])
-    relative = "--ssh-config=x,--command-config x/y,--jmxproxy-ca x,--task x,--report x"
-    relative += ",--notify ./x,--check-command ./x"
-    for words in (*relative.split(","), "--report /tmp/x", "--report=~/x"):
-        typed = parse(["-t", "main", *words.split()])
-        has_folder = call_of(typed, typed, CLUSTER).program.startswith(f"cd {HERE} && ")
-        assert has_folder is ("/tmp" not in words and "~" not in words)
+    options = parse(["-t", "main", *option.split()])
+
+    program = call_of(options, typed=options, cluster=CLUSTER).program
+
+    assert program.startswith(f"cd {WORKING_DIRECTORY} && ") is changes_directory
 
 
 def test_resume_command_drops_if_newer_for_incomplete_tasks() -> None:
-    line = resumed("-t main --if-newer /etc/kafka --if-newer=/opt/kafka", None)
+    line = resume_arguments("-t main --if-newer /etc/kafka --if-newer=/opt/kafka", began=None)
     assert line == "-t main --broker-ids 2,3"
 
 
@@ -89,19 +131,35 @@ def test_resume_command_has_the_absolute_program_path(tmp_path: Path) -> None:
     script.parent.mkdir()
     script.touch()
     for program in (str(script), "my bin/krr", "./my bin/krr"):
-        assert program_called(program, str(tmp_path), False) == f"'{script}'"
-    assert program_called("krr", str(tmp_path), False) == "krr"
-    assert program_called("krr", "/my tasks", True) == "cd '/my tasks' && krr"
-    assert program_called("krr", "", True) == "krr"  # the folder was removed
+        assert (
+            program_called(program, directory=str(tmp_path), uses_directory=False) == f"'{script}'"
+        )
+
+    assert program_called("krr", directory=str(tmp_path), uses_directory=False) == "krr"
+    assert (
+        program_called("krr", directory="/my tasks", uses_directory=True) == "cd '/my tasks' && krr"
+    )
+    # The directory is an empty string if the working directory has been removed.
+    assert program_called("krr", directory="", uses_directory=True) == "krr"
+
+
+def test_resume_command_uses_python_m_if_the_tool_was_run_as_a_module() -> None:
     module = "kafka_rolling_restart/__main__.py"
     command = f"{sys.executable} -m kafka_rolling_restart"
-    assert program_called(f"/x/{module}", "/tmp", False) == command
-    assert program_called(f"/x/{module}", "/tmp", True) == f"cd /tmp && {command}"
+    assert program_called(f"/x/{module}", directory="/tmp", uses_directory=False) == command
+    assert (
+        program_called(f"/x/{module}", directory="/tmp", uses_directory=True)
+        == f"cd /tmp && {command}"
+    )
+
     root = str(Path(arguments.__file__).parents[2])
-    assert program_called(f"{root}/{module}", root, False) == f"cd {root} && {command}"
+    assert (
+        program_called(f"{root}/{module}", directory=root, uses_directory=False)
+        == f"cd {root} && {command}"
+    )
 
 
-SECRETS = """
+OPTIONS_WITH_SECRETS = """
 --task-args '--to 3 --token hunter2'
 --task-args=--password=hunter2
 --task x --task-args '--retries 3' --task-args 'secret: hunter2' --task-args 'x --token=hunter2'
@@ -109,68 +167,82 @@ SECRETS = """
 """
 
 
-@pytest.mark.parametrize("words", SECRETS.strip().splitlines())
-def test_resume_command_replaces_a_secret_with_a_variable(words: str) -> None:
-    given = shlex.split(words)
-    line = resumed(["-t", "main", *given])
+@pytest.mark.parametrize("command_line", OPTIONS_WITH_SECRETS.strip().splitlines())
+def test_resume_command_replaces_a_secret_with_a_variable(command_line: str) -> None:
+    argv = ["-t", "main", *shlex.split(command_line)]
+    line = resume_arguments(argv)
     assert "hunter2" not in line
-    script = f"set -- {line}; for word; do printf '%s\\0' \"$word\"; done"
-    bare = subprocess.run(["sh", "-c", script], capture_output=True, text=True, env={})
-    assert bare.returncode != 0 and bare.stdout == "" and "set it to the --" in bare.stderr
-    secrets = [word.removeprefix("--task-args=") for word in given if "hunter2" in word]
-    name = "STOP_COMMAND" if "--stop-command" in given else "TASK_ARGS"
-    env = dict(zip((name, f"{name}_2"), secrets, strict=False))
-    done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, env=env, check=True)
-    again, typed = parse(done.stdout.split("\0")[:-1]), parse(["-t", "main", *given])
-    for name in ("task_args", "stop_command"):
-        assert getattr(again, name) == getattr(typed, name)
+
+    # Without the variables, the shell fails and explains what to set.
+    print_arguments = ["sh", "-c", f"set -- {line}; for word; do printf '%s\\0' \"$word\"; done"]
+    process = subprocess.run(print_arguments, capture_output=True, text=True, env={})
+    assert process.returncode != 0
+    assert process.stdout == ""
+    assert "set it to the --" in process.stderr
+
+    # With the variables, the shell restores the original values.
+    secrets = [argument.removeprefix("--task-args=") for argument in argv if "hunter2" in argument]
+    variable = "STOP_COMMAND" if "--stop-command" in argv else "TASK_ARGS"
+    env = dict(zip((variable, f"{variable}_2"), secrets, strict=False))
+    process = subprocess.run(print_arguments, capture_output=True, text=True, env=env, check=True)
+    resumed_options = parse(process.stdout.split("\0")[:-1])
+    original_options = parse(argv)
+    assert resumed_options.task_args == original_options.task_args
+    assert resumed_options.stop_command == original_options.stop_command
 
 
 def test_every_duration_is_a_number_of_seconds_or_has_a_unit() -> None:
-    known = {"90": 90, "0.5": 0.5, "1e3": 1000, "90s": 90, "5m": 300, "2h": 7200}
-    known |= {"5:00": 300, "1:30:00": 5400}  # as files of YAML had it
-    options = [one for one in make_parser()._actions if one.metavar == "S"]
-    assert len(options) == 6
-    for option, (text, expected) in product(options, known.items()):
-        found = parse(["-t", "main", option.option_strings[0], text])
-        assert getattr(found, option.dest) == expected
+    seconds_by_text = {"90": 90, "0.5": 0.5, "1e3": 1000, "90s": 90, "5m": 300, "2h": 7200}
+    seconds_by_text |= {"5:00": 300, "1:30:00": 5400}  # YAML's base-60 notation
+    duration_options = [action for action in make_parser()._actions if action.metavar == "S"]
+    assert len(duration_options) == 6
+
+    for option, (text, expected_s) in product(duration_options, seconds_by_text.items()):
+        namespace = parse(["-t", "main", option.option_strings[0], text])
+        assert getattr(namespace, option.dest) == expected_s
 
 
 def test_timestamp_with_a_time_zone_is_parsed() -> None:
-    moment = datetime.now(timezone(timedelta(hours=5))) - timedelta(hours=3)
-    found = parse(["-t", "main", "--started-before", moment.isoformat()]).started_before
-    assert found == pytest.approx(10_800, abs=60)
+    three_hours_ago = datetime.now(timezone(timedelta(hours=5))) - timedelta(hours=3)
+    age_s = parse(["-t", "main", "--started-before", three_hours_ago.isoformat()]).started_before
+    assert age_s == pytest.approx(10_800, abs=60)
 
 
-# a command line, and what it sets; whoever leaves out 2 and then 3 does not want 2 to be restarted
-MEANT: dict[str, dict[str, object]] = {
+# Each command line, with the option values that it sets.
+EXPECTED_VALUES: dict[str, dict[str, object]] = {
     "-b 1 2 3": {"broker_ids": [1, 2, 3]},
     "-b 1,2,3": {"broker_ids": [1, 2, 3]},
     "--broker-ids 1-2 3": {"broker_ids": [1, 2, 3]},
     "-b 1, 2, 3": {"broker_ids": [1, 2, 3]},
     "-b 1 ,2 ,3,": {"broker_ids": [1, 2, 3]},
+    # Repeated --exclude options accumulate, so that no excluded broker is restarted.
     "-b 5 -b 6 --exclude 2 --exclude 3,4": {"broker_ids": [6], "exclude": [2, 3, 4]},
-    "--if-newer /opt/kafka/": {"if_newer": ["/opt/kafka"]},  # also where it is a link
+    # The trailing slash is removed, because the path may be a symbolic link.
+    "--if-newer /opt/kafka/": {"if_newer": ["/opt/kafka"]},
     "--if-newer /": {"if_newer": ["/"]},
     "--stop-after 6:00": {"until": time(6)},
-    "--until 2026-11-24T03:00:00Z": {"until": BEGAN},
+    "--until 2026-11-24T03:00:00Z": {"until": RUN_STARTED_AT},
     "--until 1.5h": {"until": 5400.0},
     "--task a --task-args=-f": {"task": ["a"], "task_args": ["-f"]},
-    "--prometheus-name offline=c": {"prometheus_name": [MetricName("offline", "c", {})]},
+    "--prometheus-name offline=c": {
+        "prometheus_name": [MetricName(key="offline", metric="c", labels={})]
+    },
     """--prometheus-name 'state=a_b{x="1",y="z z"}'""": {
-        "prometheus_name": [MetricName("state", "a_b", {"x": "1", "y": "z z"})]
+        "prometheus_name": [MetricName(key="state", metric="a_b", labels={"x": "1", "y": "z z"})]
     },
 }
 
 
-def test_arguments_parse_to_the_expected_values() -> None:
-    for words, meant in MEANT.items():
-        found = vars(parse(["-t", "main", *shlex.split(words)]))
-        assert {name: found[name] for name in meant} == meant
+@pytest.mark.parametrize(("command_line", "expected_values"), EXPECTED_VALUES.items())
+def test_arguments_parse_to_the_expected_values(
+    command_line: str, expected_values: dict[str, object]
+) -> None:
+    values = vars(parse(["-t", "main", *shlex.split(command_line)]))
+    assert {name: values[name] for name in expected_values} == expected_values
 
 
-# a command line, and what is said of it
-REFUSED = """
+# Each line is "command line: part of the expected error". CLUSTER_SHORTHANDS defines -k and -z.
+USAGE_ERRORS = """
 : name the cluster: --bootstrap-server HOST:PORT (KRaft), --zookeeper HOSTS/CHROOT, or
 -c main: name the cluster
 -k --zookeeper zk: --bootstrap-server and --zookeeper are mutually exclusive: use only one
@@ -244,37 +316,51 @@ REFUSED = """
 --explain broker-dwn: did you mean broker-down
 --explain nonsense: --explain alone lists all codes
 """
-CLUSTERS = {"-k": ["--bootstrap-server", "k1:9092"], "-z": ["--zookeeper", "zk"]}
+CLUSTER_SHORTHANDS = {"-k": ["--bootstrap-server", "k1:9092"], "-z": ["--zookeeper", "zk"]}
 
 
-def test_usage_error_is_reported_in_one_line(capsys: pytest.CaptureFixture[str]) -> None:
-    for line in REFUSED.strip().splitlines():
-        given, _, said = line.partition(": ")
-        words = [word for one in shlex.split(given) for word in CLUSTERS.get(one, [one])]
-        last = said_at_the_end(words, capsys)
-        assert said in last, line
-        assert last.startswith("kafka-rolling-restart: error: ") or "--explain" in words
-        assert last.endswith(" [wrong-usage]")
+@pytest.mark.parametrize(
+    ("command_line", "expected_error"),
+    [line.split(": ", maxsplit=1) for line in USAGE_ERRORS.strip().splitlines()],
+)
+def test_usage_error_is_reported_in_one_line(
+    command_line: str, expected_error: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    argv: list[str] = []
+    for argument in shlex.split(command_line):
+        argv += CLUSTER_SHORTHANDS.get(argument, [argument])
+
+    error = usage_error_for(argv, capsys)
+    assert expected_error in error
+    assert error.endswith(" [wrong-usage]")
+
+    if "--explain" not in argv:
+        assert error.startswith("kafka-rolling-restart: error: ")
 
 
-def test_source_option_selects_its_source_even_with_the_default_value() -> None:
-    for words, source in {
-        "": None,
-        "--allow-cached-metrics --metrics-timeout 5": None,
-        "--jmxproxy-port 9090": "jmxproxy",
-        "--jmx-user me": "jmxproxy",
-        "--jolokia-prefix=jolokia/": "jolokia",
-        "--metrics Jolokia": "jolokia",
-        "--jolokia-port 7771 --metrics jolokia": "jolokia",
-        "--metrics none": "none",
-        "--prometheus-name state=x": "prometheus",
-    }.items():
-        assert named_source(parse(["-t", "main", *words.split()])) == source
+@pytest.mark.parametrize(
+    ("command_line", "expected_source"),
+    [
+        ("", None),
+        ("--allow-cached-metrics --metrics-timeout 5", None),
+        ("--jmxproxy-port 9090", "jmxproxy"),
+        ("--jmx-user me", "jmxproxy"),
+        ("--jolokia-prefix=jolokia/", "jolokia"),
+        ("--metrics Jolokia", "jolokia"),
+        ("--jolokia-port 7771 --metrics jolokia", "jolokia"),
+        ("--metrics none", "none"),
+        ("--prometheus-name state=x", "prometheus"),
+    ],
+)
+def test_source_option_selects_its_source_even_with_the_default_value(
+    command_line: str, expected_source: str | None
+) -> None:
+    assert named_source(parse(["-t", "main", *command_line.split()])) == expected_source
 
 
-# Answers each line as the shell function of register-python-argcomplete asks for it, in a process
-# of its own, for which everything was loaded before.
-COMPLETE = """
+# Completes each argument through argcomplete's shell protocol, and writes the completions of
+# argument N to a file named N. The script imports the package once, then forks for each argument.
+COMPLETION_SCRIPT = """
 import os, sys
 import kafka_rolling_restart.main
 from kafka_rolling_restart.__main__ import run
@@ -290,12 +376,12 @@ for number, line in enumerate(sys.argv[1:]):
 
 
 def test_the_shell_completes_cluster_types_names_and_options(tmp_path: Path) -> None:
-    folder = tmp_path / ".kafka_discovery"
-    folder.mkdir()
-    (folder / "main.yaml").write_text("clusters: {east: {}, europe: {}, west: {}}")
-    (folder / "mirror.yaml").write_text("a: [")
-    (folder / "other.yaml").write_text("clusters: {south: {}}")
-    offered = {
+    directory = tmp_path / ".kafka_discovery"
+    directory.mkdir()
+    (directory / "main.yaml").write_text("clusters: {east: {}, europe: {}, west: {}}")
+    (directory / "mirror.yaml").write_text("a: [")
+    (directory / "other.yaml").write_text("clusters: {south: {}}")
+    expected_completions = {
         "kafka-rolling-restart -t ": ["main", "mirror", "other"],
         "kafka-rolling-restart --cluster-type m": ["main", "mirror"],
         "kafka-rolling-restart -t main -c ": ["east", "europe", "west"],
@@ -306,30 +392,45 @@ def test_the_shell_completes_cluster_types_names_and_options(tmp_path: Path) -> 
         "kafka-rolling-restart -c ": [],
         "kafka-rolling-restart --repo": ["--report", "--report-html"],
     }
-    shell = {"_ARGCOMPLETE": "1", "_ARGCOMPLETE_IFS": "\n", "_ARGCOMPLETE_SUPPRESS_SPACE": "1"}
-    environ = {"HOME": str(tmp_path), "PYTHONPATH": os.getcwd(), "COMP_TYPE": "9", **shell}
-    command = [sys.executable, "-c", COMPLETE, *offered]
-    done = subprocess.run(command, cwd=tmp_path, env=environ, capture_output=True, timeout=60)
-    assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")
-    answers = [(tmp_path / str(number)).read_text().split("\n") for number in range(len(offered))]
-    found = [sorted(word.strip() for word in words if word) for words in answers]
-    assert dict(zip(offered, found, strict=True)) == offered
+    protocol = {"_ARGCOMPLETE": "1", "_ARGCOMPLETE_IFS": "\n", "_ARGCOMPLETE_SUPPRESS_SPACE": "1"}
+    environ = {"HOME": str(tmp_path), "PYTHONPATH": os.getcwd(), "COMP_TYPE": "9", **protocol}
+    command = [sys.executable, "-c", COMPLETION_SCRIPT, *expected_completions]
+
+    process = subprocess.run(command, cwd=tmp_path, env=environ, capture_output=True, timeout=60)
+    assert (process.returncode, process.stdout, process.stderr) == (0, b"", b"")
+
+    for index, (line, expected) in enumerate(expected_completions.items()):
+        completions = (tmp_path / str(index)).read_text().splitlines()
+        assert sorted(completion.strip() for completion in completions) == expected, line
 
 
-def test_password_argument_is_rejected_and_not_shown(capsys: pytest.CaptureFixture[str]) -> None:
-    for name in ("ssh", "sudo", "jolokia", "prometheus", "jmxproxy", "jmx", "zookeeper"):
-        option = f"--{name}-password"
-        for words in ([option, "hunter2"], [f"{option}=hunter2"], [option]):
-            said = said_at_the_end(["-t", "main", *words], capsys)
-            variable = f"KAFKA_ROLLING_RESTART_{name.upper()}_PASSWORD"
-            assert f"Set {variable} in the environment" in said and "hunter2" not in said
-            assert name not in ("ssh", "sudo") or f", or add --ask-{name}-password" in said
-    for option in ("ssh-pasword", "ssh-pass", "ask-ssh-password", "ask-sudo-password", "api-token"):
-        for words in ([f"--{option}", "hunter2"], [f"--{option}=hunter2"]):
-            assert "hunter2" not in said_at_the_end(["-t", "main", *words], capsys)
+@pytest.mark.parametrize(
+    "service", ["ssh", "sudo", "jolokia", "prometheus", "jmxproxy", "jmx", "zookeeper"]
+)
+def test_password_argument_is_rejected_and_not_shown(
+    capsys: pytest.CaptureFixture[str], service: str
+) -> None:
+    option = f"--{service}-password"
+    for argv in ([option, "hunter2"], [f"{option}=hunter2"], [option]):
+        error = usage_error_for(["-t", "main", *argv], capsys)
+        variable = f"KAFKA_ROLLING_RESTART_{service.upper()}_PASSWORD"
+        assert f"Set {variable} in the environment" in error
+        assert "hunter2" not in error
+        if service in ("ssh", "sudo"):
+            assert f", or add --ask-{service}-password" in error
 
 
-LIST_MODULES = """
+@pytest.mark.parametrize(
+    "option", ["ssh-pasword", "ssh-pass", "ask-ssh-password", "ask-sudo-password", "api-token"]
+)
+def test_value_of_a_mistyped_password_option_is_not_shown(
+    capsys: pytest.CaptureFixture[str], option: str
+) -> None:
+    for argv in ([f"--{option}", "hunter2"], [f"--{option}=hunter2"]):
+        assert "hunter2" not in usage_error_for(["-t", "main", *argv], capsys)
+
+
+LIST_MODULES_SCRIPT = """
 import os, sys
 before, exit_now = set(sys.modules), os._exit
 def list_and_exit(status):
@@ -342,30 +443,40 @@ run()
 
 
 @pytest.mark.parametrize(
-    ("words", "printed"),
+    ("command_line", "expected_output"),
     [("--help", "--dry-run"), ("--explain broker-down", "broker-down: ")],
 )
-def test_help_loads_no_library_and_no_step_of_a_roll(words: str, printed: str) -> None:
-    command = [sys.executable, "-c", LIST_MODULES, *words.split()]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=30)
-    assert done.returncode == 0 and printed in done.stdout, done.stderr
-    modules = [name.split(".") for name in done.stderr.split()]
-    assert {name[0] for name in modules} - sys.stdlib_module_names == {"kafka_rolling_restart"}
-    layers = {name[1] for name in modules if name[0] == "kafka_rolling_restart" and name[1:]}
+def test_help_imports_neither_third_party_libraries_nor_the_restart_code(
+    command_line: str, expected_output: str
+) -> None:
+    command = [sys.executable, "-c", LIST_MODULES_SCRIPT, *command_line.split()]
+    process = subprocess.run(command, capture_output=True, text=True, timeout=30)
+    assert process.returncode == 0, process.stderr
+    assert expected_output in process.stdout, process.stderr
+
+    modules = process.stderr.split()
+    packages = {module.split(".")[0] for module in modules}
+    assert packages - sys.stdlib_module_names == {"kafka_rolling_restart"}
+
+    own_modules = [module for module in modules if module.startswith("kafka_rolling_restart.")]
+    layers = {module.split(".")[1] for module in own_modules}
     assert not layers & {"main", "roll", "rules", "restart", "hosts", "registry", "metrics"}
 
 
 def test_explain_without_a_code_lists_all_codes(capsys: pytest.CaptureFixture[str]) -> None:
-    with pytest.raises(SystemExit) as end:
+    with pytest.raises(SystemExit) as raised:
         parse(["--explain"])
-    assert end.value.code == 0
+    assert raised.value.code == 0
     assert "\n  broker-down " in capsys.readouterr().out
 
 
 def test_multiline_command_is_preserved_in_the_resume_command() -> None:
     script = "set -e\\tx\necho 'a  b'\napt-get install -y kafka=4.1.1"
-    line = resumed(["-t", "main", "--while-stopped", script])
+    line = resume_arguments(["-t", "main", "--while-stopped", script])
     assert "\n" not in line
+
     for shell in ("sh", "bash"):
-        done = subprocess.run([shell, "-c", f"printf '%s|' {line}"], capture_output=True, text=True)
-        assert script in done.stdout.split("|")
+        process = subprocess.run(
+            [shell, "-c", f"printf '%s|' {line}"], capture_output=True, text=True
+        )
+        assert script in process.stdout.split("|")

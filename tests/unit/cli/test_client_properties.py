@@ -1,7 +1,8 @@
-"""Properties files as Kafka's own tools take them."""
+"""Client properties files are read the way Kafka's own tools read them."""
 
 import os
 import ssl
+from collections.abc import Sequence
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -20,31 +21,32 @@ from tests.support.samples.certificates import CertificateAuthority
 
 SECRET = "hunter2"
 STORES = Path(__file__).parents[2] / "support" / "samples" / "stores"
-SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule"
-BEARER = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
-PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule"
+SCRAM_MODULE = "org.apache.kafka.common.security.scram.ScramLoginModule"
+OAUTH_MODULE = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
+PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule"
 
 
-def written(folder: Path, text: str | bytes) -> str:
-    path = folder / "client.properties"
+def write_properties(directory: Path, text: str | bytes) -> str:
+    path = directory / "client.properties"
     path.write_bytes(text if isinstance(text, bytes) else text.encode())
     return str(path)
 
 
-def read(folder: Path, *lines: str) -> KafkaAccess:
-    return read_client_properties(written(folder, "\n".join(lines)))
+def read_properties(directory: Path, *lines: str) -> KafkaAccess:
+    return read_client_properties(write_properties(directory, "\n".join(lines)))
 
 
-def refused(folder: Path, *lines: str) -> UsageError:
-    with pytest.raises(UsageError) as wrong:
-        read(folder, *lines)
-    message = str(wrong.value)
-    assert message.startswith(str(folder / "client.properties")) and "\n" not in message
+def usage_error_for(directory: Path, *lines: str) -> UsageError:
+    with pytest.raises(UsageError) as raised:
+        read_properties(directory, *lines)
+    message = str(raised.value)
+    assert message.startswith(str(directory / "client.properties"))
+    assert "\n" not in message
     assert SECRET not in message
-    return wrong.value
+    return raised.value
 
 
-def sasl(jaas: str, mechanism: str = "SCRAM-SHA-512") -> tuple[str, ...]:
+def sasl_properties(jaas: str, mechanism: str = "SCRAM-SHA-512") -> tuple[str, ...]:
     return (
         "security.protocol=SASL_PLAINTEXT",
         f"sasl.mechanism={mechanism}",
@@ -52,60 +54,81 @@ def sasl(jaas: str, mechanism: str = "SCRAM-SHA-512") -> tuple[str, ...]:
     )
 
 
-def test_properties_are_parsed_as_in_java() -> None:
-    for text, found in {
-        "a=b": {"a": "b"},
-        "a:b": {"a": "b"},
-        "a b": {"a": "b"},
-        "  a  =  b  ": {"a": "b  "},
-        "a \t : = b": {"a": "= b"},
-        "a": {"a": ""},
-        "a=": {"a": ""},
-        "=b": {"": "b"},
-        "# c\n! d\n \t# e\na=b#c": {"a": "b#c"},
-        "a=b\\\n   c\\\n\td": {"a": "bcd"},
-        "a=b\\\\\nc=d": {"a": "b\\", "c": "d"},
-        "a=b\\\n# no comment": {"a": "b# no comment"},
-        "a=b\\": {"a": "b"},
-        "# c\\\na=b": {"a": "b"},
-        "a\\=b\\:c\\ d=e": {"a=b:c d": "e"},
-        "a=\\u0041\\u00e9\\ud83d\\ude00": {"a": "Aé😀"},
-        'a=\\t\\n\\r\\f\\z\\"': {"a": '\t\n\r\fz"'},
-        "a=1\r\nb=2\rc=3": {"a": "1", "b": "2", "c": "3"},
-        "a=1\na=2": {"a": "2"},
-        "\n \n": {},
-        "a=\u2028b": {"a": "\u2028b"},
-    }.items():
-        assert parse_properties(text) == found
+@pytest.mark.parametrize(
+    ("text", "expected_properties"),
+    [
+        ("a=b", {"a": "b"}),
+        ("a:b", {"a": "b"}),
+        ("a b", {"a": "b"}),
+        ("  a  =  b  ", {"a": "b  "}),
+        ("a \t : = b", {"a": "= b"}),
+        ("a", {"a": ""}),
+        ("a=", {"a": ""}),
+        ("=b", {"": "b"}),
+        ("# c\n! d\n \t# e\na=b#c", {"a": "b#c"}),
+        ("a=b\\\n   c\\\n\td", {"a": "bcd"}),
+        ("a=b\\\\\nc=d", {"a": "b\\", "c": "d"}),
+        ("a=b\\\n# no comment", {"a": "b# no comment"}),
+        ("a=b\\", {"a": "b"}),
+        ("# c\\\na=b", {"a": "b"}),
+        ("a\\=b\\:c\\ d=e", {"a=b:c d": "e"}),
+        ("a=\\u0041\\u00e9\\ud83d\\ude00", {"a": "Aé😀"}),
+        ('a=\\t\\n\\r\\f\\z\\"', {"a": '\t\n\r\fz"'}),
+        ("a=1\r\nb=2\rc=3", {"a": "1", "b": "2", "c": "3"}),
+        ("a=1\na=2", {"a": "2"}),
+        ("\n \n", {}),
+        ("a=\u2028b", {"a": "\u2028b"}),
+    ],
+)
+def test_properties_are_parsed_as_in_java(text: str, expected_properties: dict[str, str]) -> None:
+    assert parse_properties(text) == expected_properties
 
 
-def test_misspelled_setting_gets_a_warning(tmp_path: Path) -> None:
-    for line, said in {
-        "security.protcol=SSL": "Kafka has no setting 'security.protcol'; did you mean",
-        "security_protocol=SSL": "did you mean security.protocol?",
-        "\u00a0security.protocol=SSL": "did you mean security.protocol?",
-        "ssl.trustore.location=/t.pem": "did you mean ssl.truststore.location?",
-        "sasl.mechanism=PLAIN": "without security.protocol, TLS and authentication are off: set",
-        "ssl.keystore.password=x\nssl.truststore.password=x\nssl.protocol=x": "",
-        "sasl.enabled.mechanisms=x\nsecurity.providers=x\nsasl.login.class=x": "",
-        "security.protocol=PLAINTEXT\nSECURITY.PROTOCOL=SSL": "",
-    }.items():
-        (told,) = read(tmp_path, line).warnings or ("",)
-        assert said in told and bool(said) == bool(told), line
+@pytest.mark.parametrize(
+    ("line", "expected_warning"),
+    [
+        ("security.protcol=SSL", "Kafka has no setting 'security.protcol'; did you mean"),
+        ("security_protocol=SSL", "did you mean security.protocol?"),
+        ("\u00a0security.protocol=SSL", "did you mean security.protocol?"),
+        ("ssl.trustore.location=/t.pem", "did you mean ssl.truststore.location?"),
+        ("sasl.mechanism=PLAIN", "without security.protocol, TLS and authentication are off: set"),
+        ("ssl.keystore.password=x\nssl.truststore.password=x\nssl.protocol=x", ""),
+        ("sasl.enabled.mechanisms=x\nsecurity.providers=x\nsasl.login.class=x", ""),
+        ("security.protocol=PLAINTEXT\nSECURITY.PROTOCOL=SSL", ""),
+    ],
+)
+def test_misspelled_setting_gets_a_warning(
+    tmp_path: Path, line: str, expected_warning: str
+) -> None:
+    warnings = read_properties(tmp_path, line).warnings
+    if expected_warning:
+        (warning,) = warnings
+        assert expected_warning in warning
+    else:
+        assert not warnings
 
 
-def test_sasl_credentials_are_read_with_their_mechanism(tmp_path: Path) -> None:
-    for mechanism, module in ("SCRAM-SHA-256", SCRAM), ("SCRAM-SHA-512", SCRAM), ("PLAIN", PLAIN):
-        jaas = f'{module} required username="alice" password="{SECRET}";'
-        access = read(tmp_path, *sasl(jaas, mechanism))
-        assert access.login is not None and access.tls is None
-        assert (access.login.user, access.login.password.reveal()) == ("alice", SECRET)
-        assert (access.sasl_mechanism, access.principal) == (mechanism, "alice")
-        assert SECRET not in repr(access) and SECRET not in str(access.login)
+@pytest.mark.parametrize(
+    ("mechanism", "module"),
+    [("SCRAM-SHA-256", SCRAM_MODULE), ("SCRAM-SHA-512", SCRAM_MODULE), ("PLAIN", PLAIN_MODULE)],
+)
+def test_sasl_credentials_are_read_with_their_mechanism(
+    tmp_path: Path, mechanism: str, module: str
+) -> None:
+    jaas = f'{module} required username="alice" password="{SECRET}";'
+    access = read_properties(tmp_path, *sasl_properties(jaas, mechanism))
+
+    assert access.login is not None
+    assert access.tls is None
+    assert (access.login.user, access.login.password.reveal()) == ("alice", SECRET)
+    assert (access.sasl_mechanism, access.principal) == (mechanism, "alice")
+    assert SECRET not in repr(access)
+    assert SECRET not in str(access.login)
 
 
-def test_the_name_and_the_password_may_be_quoted(tmp_path: Path) -> None:
-    for options, user, password in (
+@pytest.mark.parametrize(
+    ("options", "user", "password"),
+    [
         ('\\\n  username="a" \\\n  password="b;c=d e";', "a", "b;c=d e"),
         ("username='a' password='b\"c';", "a", 'b"c'),
         ('username="a" password="b\\\\"c";', "a", 'b"c'),
@@ -113,42 +136,59 @@ def test_the_name_and_the_password_may_be_quoted(tmp_path: Path) -> None:
         ("username=a password=b ;  ", "a", "b"),
         ('password = "=" username = ";" tokenauth="x";', ";", "="),
         ('username="a" password="\\u00e9";', "a", "é"),
-    ):
-        login = read(tmp_path, *sasl(f"{SCRAM} required {options}")).login
-        assert login is not None, options
-        assert (login.user, login.password.reveal()) == (user, password)
+    ],
+)
+def test_the_name_and_the_password_may_be_quoted(
+    tmp_path: Path, options: str, user: str, password: str
+) -> None:
+    login = read_properties(tmp_path, *sasl_properties(f"{SCRAM_MODULE} required {options}")).login
+    assert login is not None, options
+    assert (login.user, login.password.reveal()) == (user, password)
 
 
-def test_tokenauth_option_selects_a_delegation_token(tmp_path: Path) -> None:
-    for option, has_token in (("", False), ('tokenauth="true"', True), ("tokenauth=x", False)):
-        jaas = f'{SCRAM} required username="id" password="hmac" {option};'
-        access = read(tmp_path, *sasl(jaas))
-        assert (access.has_token, access.principal) == (has_token, "" if has_token else "id")
-    plain = f'{PLAIN} required username="id" password="x" tokenauth="true";'
-    assert not read(tmp_path, *sasl(plain, "PLAIN")).has_token
+@pytest.mark.parametrize(
+    ("option", "has_token", "principal"),
+    [("", False, "id"), ('tokenauth="true"', True, ""), ("tokenauth=x", False, "id")],
+)
+def test_tokenauth_option_selects_a_delegation_token(
+    tmp_path: Path, option: str, has_token: bool, principal: str
+) -> None:
+    jaas = f'{SCRAM_MODULE} required username="id" password="hmac" {option};'
+    access = read_properties(tmp_path, *sasl_properties(jaas))
+    assert (access.has_token, access.principal) == (has_token, principal)
 
 
-def test_security_protocol_comes_from_the_file(tmp_path: Path) -> None:
-    login = sasl(f"{PLAIN} required username=a password=b ;", "PLAIN")[1:]
-    for protocol in ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"):
-        assert read(tmp_path, f"security.protocol={protocol}", *login).protocol == protocol
+def test_tokenauth_option_is_ignored_with_sasl_plain(tmp_path: Path) -> None:
+    plain_jaas = f'{PLAIN_MODULE} required username="id" password="x" tokenauth="true";'
+    assert not read_properties(tmp_path, *sasl_properties(plain_jaas, "PLAIN")).has_token
 
 
-def test_invalid_jaas_config_is_rejected_and_not_shown(tmp_path: Path) -> None:
-    for jaas in (
+@pytest.mark.parametrize("protocol", ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"])
+def test_security_protocol_comes_from_the_file(tmp_path: Path, protocol: str) -> None:
+    jaas = f"{PLAIN_MODULE} required username=a password=b ;"
+    _protocol_line, *login = sasl_properties(jaas, "PLAIN")
+    assert read_properties(tmp_path, f"security.protocol={protocol}", *login).protocol == protocol
+
+
+@pytest.mark.parametrize(
+    "jaas",
+    [
         "",
         SECRET,
-        f"{SCRAM} required username=a password={SECRET}",
-        f'{SCRAM} required username="a" password="{SECRET};',
-        f'{SCRAM} required password="{SECRET}";',
-        f'{SCRAM} required username="a" password "{SECRET}";',
-        f"{SCRAM} required username=ab=c password={SECRET};",
-        f'{SCRAM} required username="a" password="{SECRET}"; {SCRAM} required;',
-        f'{PLAIN} required username="a" password="{SECRET}";',
+        f"{SCRAM_MODULE} required username=a password={SECRET}",
+        f'{SCRAM_MODULE} required username="a" password="{SECRET};',
+        f'{SCRAM_MODULE} required password="{SECRET}";',
+        f'{SCRAM_MODULE} required username="a" password "{SECRET}";',
+        f"{SCRAM_MODULE} required username=ab=c password={SECRET};",
+        f'{SCRAM_MODULE} required username="a" password="{SECRET}"; {SCRAM_MODULE} required;',
+        f'{PLAIN_MODULE} required username="a" password="{SECRET}";',
         f'"{SECRET}" required username="a" password="b";',
-    ):
-        wrong = refused(tmp_path, *sasl(jaas))
-        assert "sasl.jaas.config: " in str(wrong) and wrong.code == "command-config-invalid"
+    ],
+)
+def test_invalid_jaas_config_is_rejected_and_not_shown(tmp_path: Path, jaas: str) -> None:
+    error = usage_error_for(tmp_path, *sasl_properties(jaas))
+    assert "sasl.jaas.config: " in str(error)
+    assert error.code == "command-config-invalid"
 
 
 PROVIDERS = (
@@ -162,7 +202,7 @@ PROVIDERS = (
 def test_config_provider_references_are_resolved(tmp_path: Path) -> None:
     secrets = tmp_path / "secrets"
     secrets.write_text(f"user=alice\nword={SECRET}")
-    jaas = f'{PLAIN} required username="USER" password="PASSWORD";'
+    jaas = f'{PLAIN_MODULE} required username="USER" password="PASSWORD";'
     for reference, value in {
         f"${{file:{secrets}:word}}": SECRET,
         f"${{dir:{tmp_path}:secrets}}": secrets.read_text(),
@@ -170,20 +210,23 @@ def test_config_provider_references_are_resolved(tmp_path: Path) -> None:
         "${other:x}$x": "${other:x}$x",
     }.items():
         text = jaas.replace("USER", "alice").replace("PASSWORD", reference)
-        login = read(tmp_path, *PROVIDERS, *sasl(text, "PLAIN")).login
-        assert login is not None and login.password.reveal() == value
+        login = read_properties(tmp_path, *PROVIDERS, *sasl_properties(text, "PLAIN")).login
+        assert login is not None
+        assert login.password.reveal() == value
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "iso-8859-1"])
 def test_a_provider_file_is_read_as_utf_8_if_it_is_valid(tmp_path: Path, encoding: str) -> None:
     (tmp_path / "secrets").write_text("word=é", encoding=encoding)
-    jaas = f'{PLAIN} required username="a" password="${{file:{tmp_path}/secrets:word}}";'
-    login = read(tmp_path, *PROVIDERS, *sasl(jaas, "PLAIN")).login
-    assert login is not None and login.password.reveal() == "é"
+    jaas = f'{PLAIN_MODULE} required username="a" password="${{file:{tmp_path}/secrets:word}}";'
+    login = read_properties(tmp_path, *PROVIDERS, *sasl_properties(jaas, "PLAIN")).login
+
+    assert login is not None
+    assert login.password.reveal() == "é"
 
 
 def test_references_in_ignored_settings_are_not_resolved(tmp_path: Path) -> None:
-    access = read(
+    access = read_properties(
         tmp_path,
         *PROVIDERS,
         "config.providers=env,vault",
@@ -195,9 +238,10 @@ def test_references_in_ignored_settings_are_not_resolved(tmp_path: Path) -> None
     assert access == KafkaAccess()
 
 
-@pytest.mark.parametrize("gap", [" ", "\t", ""])
-def test_a_line_joined_to_a_bad_value_is_not_shown(tmp_path: Path, gap: str) -> None:
-    rest = f'{gap}sasl.jaas.config={PLAIN} required password="{SECRET}";'
+@pytest.mark.parametrize("separator", [" ", "\t", ""])
+def test_a_line_joined_to_a_bad_value_is_not_shown(tmp_path: Path, separator: str) -> None:
+    """A missing newline must not leak the next line's password into the error."""
+    joined_line = f'{separator}sasl.jaas.config={PLAIN_MODULE} required password="{SECRET}";'
     for lines in (
         "security.protocol=SASL_PLAINTEXT",
         "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN",
@@ -205,8 +249,10 @@ def test_a_line_joined_to_a_bad_value_is_not_shown(tmp_path: Path, gap: str) -> 
         "security.protocol=SSL\nssl.keystore.location=/no/file",
         "security.protocol=${a:x}\nconfig.providers=a\nconfig.providers.a.class=Vault",
     ):
-        assert SECRET not in str(refused(tmp_path, lines + rest)).lower()
-    refused(tmp_path, *PROVIDERS, f"security.protocol=${{env:A{rest}}}")
+        assert SECRET not in str(usage_error_for(tmp_path, lines + joined_line)).lower()
+
+    # usage_error_for() itself asserts that the message does not contain the password.
+    usage_error_for(tmp_path, *PROVIDERS, f"security.protocol=${{env:A{joined_line}}}")
 
 
 def test_files_and_values_beyond_the_limit_are_refused(tmp_path: Path) -> None:
@@ -218,130 +264,181 @@ def test_files_and_values_beyond_the_limit_are_refused(tmp_path: Path) -> None:
         f"${{dir:{tmp_path}:large}}",
         f"${{dir:{tmp_path}:half}}" * 3,
     ):
-        assert "1 MiB limit" in str(refused(tmp_path, *PROVIDERS, f"security.protocol={value}"))
+        assert "1 MiB limit" in str(
+            usage_error_for(tmp_path, *PROVIDERS, f"security.protocol={value}")
+        )
 
 
-@pytest.mark.parametrize("piece", ["x", " ", "${", "${a:", "-----BEGIN A-----"])
-def test_a_bad_value_just_below_the_limit_gives_a_short_error(tmp_path: Path, piece: str) -> None:
-    """A quadratic reader would not finish."""
-    value = f"x{piece * ((TEXT_LIMIT - 200) // len(piece))}x"
+@pytest.mark.parametrize("fragment", ["x", " ", "${", "${a:", "-----BEGIN A-----"])
+def test_a_bad_value_just_below_the_limit_gives_a_short_error(
+    tmp_path: Path, fragment: str
+) -> None:
+    """A parser with quadratic running time would hang on these values."""
+    # Leave 200 characters for the rest of the file.
+    repetitions = (TEXT_LIMIT - 200) // len(fragment)
+    value = f"x{fragment * repetitions}x"
+
     for lines in (
         [f"security.protocol={value}"],
         ["security.protocol=SSL", f"ssl.truststore.certificates={value}"],
-        sasl(value),
+        sasl_properties(value),
     ):
-        assert len(str(refused(tmp_path, *lines))) < 1000
+        assert len(str(usage_error_for(tmp_path, *lines))) < 1000
 
 
-def test_invalid_setting_is_rejected_with_a_hint(tmp_path: Path) -> None:
-    tls = "security.protocol=SASL_SSL"
-    for said, lines in {
-        "sasl.mechanism: DIGEST-MD5 is not supported. Use one of": sasl("x", "DIGEST-MD5"),
-        "sasl.mechanism: missing, or does not match": [
-            tls,
-            f"sasl.jaas.config={PLAIN} required username=a password={SECRET} ;",
-        ],
-        'required clientId="CLIENTID" clientSecret=': sasl("x", "OAUTHBEARER"),
-        "sasl.oauthbearer.token.endpoint.url: missing": sasl(
-            f"{BEARER} required clientId=a clientSecret={SECRET} ;", "OAUTHBEARER"
+# GSSAPI is Kafka's default mechanism. Its error depends on whether gssapi is installed.
+DEFAULT_MECHANISM_ERROR = (
+    "GSSAPI requires the gssapi package"
+    if find_spec("gssapi") is None
+    else "sasl.kerberos.service.name: missing"
+)
+USE_SASL_SSL = "security.protocol=SASL_SSL"
+
+
+@pytest.mark.parametrize(
+    ("expected_error", "lines"),
+    [
+        (
+            "sasl.mechanism: DIGEST-MD5 is not supported. Use one of",
+            sasl_properties("x", "DIGEST-MD5"),
         ),
-        "GSSAPI requires the gssapi package"
-        if find_spec("gssapi") is None
-        else ("sasl.kerberos.service.name: missing"): [tls],  # it is Kafka's default
-        "security.protocol: 'TLS' is not one of PLAINTEXT, SSL,": ["security.protocol=TLS"],
-        "security.protocol: '' is not one of PLAINTEXT, SSL,": ["security.protocol="],
-        "did you mean sasl.mechanism?": [tls, "sasl.mechanisms=PLAIN"],
-        "config.providers.a.class: it is missing. Use one of": [
-            "config.providers=a",
-            "security.protocol=${a:x}",
-        ],
-        "config.providers.b.class: org.acme.VaultProvider is not supported. Use one of": [
-            "config.providers=b",
-            "config.providers.b.class=org.acme.VaultProvider",
-            "security.protocol=${b:x}",
-        ],
-        "security.protocol: ${file:/no/file:key}: No such file": [
-            *PROVIDERS,
-            "security.protocol=${file:/no/file:key}",
-        ],
-        "${env:KRR_NO_SUCH_NAME}: there is no such value": [
-            *PROVIDERS,
-            "security.protocol=${env:KRR_NO_SUCH_NAME}",
-        ],
-    }.items():
-        assert said in str(refused(tmp_path, *lines))
+        (
+            "sasl.mechanism: missing, or does not match",
+            [
+                USE_SASL_SSL,
+                f"sasl.jaas.config={PLAIN_MODULE} required username=a password={SECRET} ;",
+            ],
+        ),
+        ('required clientId="CLIENTID" clientSecret=', sasl_properties("x", "OAUTHBEARER")),
+        (
+            "sasl.oauthbearer.token.endpoint.url: missing",
+            sasl_properties(
+                f"{OAUTH_MODULE} required clientId=a clientSecret={SECRET} ;", "OAUTHBEARER"
+            ),
+        ),
+        (DEFAULT_MECHANISM_ERROR, [USE_SASL_SSL]),
+        ("security.protocol: 'TLS' is not one of PLAINTEXT, SSL,", ["security.protocol=TLS"]),
+        ("security.protocol: '' is not one of PLAINTEXT, SSL,", ["security.protocol="]),
+        ("did you mean sasl.mechanism?", [USE_SASL_SSL, "sasl.mechanisms=PLAIN"]),
+        (
+            "config.providers.a.class: it is missing. Use one of",
+            [
+                "config.providers=a",
+                "security.protocol=${a:x}",
+            ],
+        ),
+        (
+            "config.providers.b.class: org.acme.VaultProvider is not supported. Use one of",
+            [
+                "config.providers=b",
+                "config.providers.b.class=org.acme.VaultProvider",
+                "security.protocol=${b:x}",
+            ],
+        ),
+        (
+            "security.protocol: ${file:/no/file:key}: No such file",
+            [
+                *PROVIDERS,
+                "security.protocol=${file:/no/file:key}",
+            ],
+        ),
+        (
+            "${env:KRR_NO_SUCH_NAME}: there is no such value",
+            [
+                *PROVIDERS,
+                "security.protocol=${env:KRR_NO_SUCH_NAME}",
+            ],
+        ),
+    ],
+)
+def test_invalid_setting_is_rejected_with_a_hint(
+    tmp_path: Path, expected_error: str, lines: Sequence[str]
+) -> None:
+    assert expected_error in str(usage_error_for(tmp_path, *lines))
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> CertificateAuthority:
+def ca(tmp_path: Path) -> CertificateAuthority:
     return CertificateAuthority(tmp_path)
 
 
-def parts(path: Path) -> tuple[str, str]:
-    """Return the key and the certificate of a file, each with escaped ends of lines."""
-    key, mark, certificate = path.read_text().partition("-----BEGIN CERTIFICATE-----")
-    return key.replace("\n", "\\n"), f"{mark}{certificate}".replace("\n", "\\n")
+def inline_key_and_certificate(path: Path) -> tuple[str, str]:
+    """Return the key and the certificate of a PEM file, with their newlines escaped."""
+    key, header, certificate = path.read_text().partition("-----BEGIN CERTIFICATE-----")
+    return key.replace("\n", "\\n"), f"{header}{certificate}".replace("\n", "\\n")
 
 
-def trusting(authority: CertificateAuthority) -> tuple[str, ...]:
-    store = f"ssl.truststore.location={authority.file}"
+def truststore_properties(ca: CertificateAuthority) -> tuple[str, ...]:
+    store = f"ssl.truststore.location={ca.file}"
     return ("security.protocol=SSL", "ssl.truststore.type=PEM", store)
 
 
-def asked(access: KafkaAccess, authority: CertificateAuthority, address: str = "127.0.0.1") -> str:
-    """Ask a node that wants a client certificate if it is shown one, and whose own one is for this
-    address."""
+def cluster_id_over_tls(
+    access: KafkaAccess, ca: CertificateAuthority, certificate_host: str = "127.0.0.1"
+) -> str:
+    """Query a fake broker whose certificate is valid for ``certificate_host``.
+
+    The broker requires a client certificate if ``access`` has one.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(authority.issue("server", address))
-    context.load_verify_locations(authority.file)
+    context.load_cert_chain(ca.issue("server", certificate_host))
+    context.load_verify_locations(ca.file)
     if access.tls and access.tls.has_cert:
         context.verify_mode = ssl.CERT_REQUIRED
     with FakeKafka(tls=context) as node:
-        return KafkaClient(access, Clock()).cluster(node.address, 10).cluster_id
+        return KafkaClient(access, Clock()).cluster(node.address, timeout=10).cluster_id
 
 
-def test_ca_is_loaded_from_a_file_or_inline(
-    tmp_path: Path, authority: CertificateAuthority
-) -> None:
-    issuing = CertificateAuthority(
-        tmp_path, "issuing", above=authority
-    )  # is enough without the one above
-    assert asked(read(tmp_path, *trusting(issuing)), issuing) == "fake-cluster"
-    text = authority.file.read_text().replace("\n", " ")
-    lines = (*trusting(authority)[:2], f"ssl.truststore.certificates={text}")
-    assert asked(read(tmp_path, *lines), authority) == "fake-cluster"
+def test_ca_is_loaded_from_a_file_or_inline(tmp_path: Path, ca: CertificateAuthority) -> None:
+    # Trusting an intermediate CA is enough, even without its root CA.
+    intermediate_ca = CertificateAuthority(tmp_path, "issuing", above=ca)
+    access = read_properties(tmp_path, *truststore_properties(intermediate_ca))
+    assert cluster_id_over_tls(access, intermediate_ca) == "fake-cluster"
 
-
-def test_host_name_is_verified_unless_disabled(
-    tmp_path: Path, authority: CertificateAuthority
-) -> None:
-    with pytest.raises(KafkaUnavailable, match="TLS: its certificate does not match the host name"):
-        asked(read(tmp_path, *trusting(authority)), authority, "127.0.0.9")
-    lines = (*trusting(authority), "ssl.endpoint.identification.algorithm=")
-    assert asked(read(tmp_path, *lines), authority, "127.0.0.9") == "fake-cluster"
-
-
-def test_client_certificate_is_loaded_from_a_file_or_inline(
-    tmp_path: Path, authority: CertificateAuthority
-) -> None:
-    for password, secret in (None, ()), (b"hunter2", [f"ssl.key.password={SECRET}"]):
-        ours = authority.issue("ours", password=password)
-        key, certificate = parts(ours)
-        inline = (f"ssl.keystore.key={key}", f"ssl.keystore.certificate.chain={certificate}")
-        for store in [f"ssl.keystore.location={ours}"], inline:
-            access = read(tmp_path, *trusting(authority), "ssl.keystore.type=PEM", *store, *secret)
-            assert asked(access, authority) == "fake-cluster"
-
-
-def test_unusable_store_is_reported(tmp_path: Path, authority: CertificateAuthority) -> None:
-    (tmp_path / "empty").touch()
-    (tmp_path / "jceks").write_bytes(b"\xce\xce\xce\xce")
-    ours = authority.issue("ours", password=b"right")
-    trusted, key_store = (
-        "ssl.truststore.type=PEM\nssl.truststore",
-        "ssl.keystore.type=PEM\nssl.keystore",
+    inline_pem = ca.file.read_text().replace("\n", " ")
+    lines = (
+        "security.protocol=SSL",
+        "ssl.truststore.type=PEM",
+        f"ssl.truststore.certificates={inline_pem}",
     )
-    for lines, said in {
+    assert cluster_id_over_tls(read_properties(tmp_path, *lines), ca) == "fake-cluster"
+
+
+def test_host_name_is_verified_unless_disabled(tmp_path: Path, ca: CertificateAuthority) -> None:
+    lines = truststore_properties(ca)
+    access = read_properties(tmp_path, *lines)
+    with pytest.raises(KafkaUnavailable, match="TLS: its certificate does not match the host name"):
+        cluster_id_over_tls(access, ca, certificate_host="127.0.0.9")
+
+    access = read_properties(tmp_path, *lines, "ssl.endpoint.identification.algorithm=")
+
+    assert cluster_id_over_tls(access, ca, certificate_host="127.0.0.9") == "fake-cluster"
+
+
+@pytest.mark.parametrize(
+    ("password", "password_lines"), [(None, []), (b"hunter2", [f"ssl.key.password={SECRET}"])]
+)
+def test_client_certificate_is_loaded_from_a_file_or_inline(
+    tmp_path: Path, ca: CertificateAuthority, password: bytes | None, password_lines: list[str]
+) -> None:
+    client_pem = ca.issue("ours", password=password)
+    key, certificate = inline_key_and_certificate(client_pem)
+    file_keystore = [f"ssl.keystore.location={client_pem}"]
+    inline_keystore = [f"ssl.keystore.key={key}", f"ssl.keystore.certificate.chain={certificate}"]
+    common_lines = [*truststore_properties(ca), "ssl.keystore.type=PEM"]
+
+    for keystore in (file_keystore, inline_keystore):
+        access = read_properties(tmp_path, *common_lines, *keystore, *password_lines)
+        assert cluster_id_over_tls(access, ca) == "fake-cluster"
+
+
+def test_unusable_store_is_reported(tmp_path: Path, ca: CertificateAuthority) -> None:
+    (tmp_path / "empty").touch()
+    (tmp_path / "jceks").write_bytes(b"\xce\xce\xce\xce")  # the magic number of a JCEKS store
+    client_pem = ca.issue("ours", password=b"right")
+    truststore = "ssl.truststore.type=PEM\nssl.truststore"
+    keystore = "ssl.keystore.type=PEM\nssl.keystore"
+    expected_errors = {
         f"ssl.truststore.location={STORES}/trust.p12": "the password is wrong, or the file",
         f"ssl.truststore.location={STORES}/trust.jks\nssl.truststore.password=x": (
             "the password is wrong, or the file is corrupt"
@@ -352,67 +449,86 @@ def test_unusable_store_is_reported(tmp_path: Path, authority: CertificateAuthor
             "ssl.key.password does not decrypt its key"
         ),
         "ssl.endpoint.identification.algorithm=no": "algorithm: must be https",
-        f"{key_store}.location={ours}": "encrypted: set ssl.key.password",
-        f"{key_store}.location={ours}\nssl.key.password={SECRET}": "passphrase does not decrypt",
-        f"{key_store}.key=x": "ssl.keystore.certificate.chain: missing",
-        f"{key_store}.certificate.chain=x": "ssl.keystore.key: missing",
-        f"{trusted}.location={tmp_path}/empty": "no certificate in PEM",
-        f"{trusted}.certificates=é": "no certificate in PEM",
-        f"{trusted}.location=/no/file": "No such file",
-    }.items():
-        assert said in str(refused(tmp_path, "security.protocol=SSL", lines))
+        f"{keystore}.location={client_pem}": "encrypted: set ssl.key.password",
+        f"{keystore}.location={client_pem}\nssl.key.password={SECRET}": (
+            "passphrase does not decrypt"
+        ),
+        f"{keystore}.key=x": "ssl.keystore.certificate.chain: missing",
+        f"{keystore}.certificate.chain=x": "ssl.keystore.key: missing",
+        f"{truststore}.location={tmp_path}/empty": "no certificate in PEM",
+        f"{truststore}.certificates=é": "no certificate in PEM",
+        f"{truststore}.location=/no/file": "No such file",
+    }
+
+    for lines, expected_error in expected_errors.items():
+        assert expected_error in str(usage_error_for(tmp_path, "security.protocol=SSL", lines))
 
 
-# Made by `keytool -genkeypair -keyalg EC -dname CN=127.0.0.1 -ext san=ip:127.0.0.1 -validity 36500`
-# and `keytool -importcert`, with the password SECRET; of the key in client.jks, it is hunter3.
-@pytest.mark.parametrize("kind", ["jks", "p12"])
-def test_java_stores_are_read_regardless_of_their_declared_type(tmp_path: Path, kind: str) -> None:
-    client, trusted = STORES / f"client.{kind}", STORES / f"trust.{kind}"
-    password = "hunter3" if kind == "jks" else SECRET
-    access = read(
+# The stores were created with `keytool -importcert` and
+# `keytool -genkeypair -keyalg EC -dname CN=127.0.0.1 -ext san=ip:127.0.0.1 -validity 36500`.
+# Every password is SECRET, except that the key in client.jks has the password hunter3.
+@pytest.mark.parametrize("store_type", ["jks", "p12"])
+def test_java_stores_are_read_regardless_of_their_declared_type(
+    tmp_path: Path, store_type: str
+) -> None:
+    keystore = STORES / f"client.{store_type}"
+    truststore = STORES / f"trust.{store_type}"
+    key_password = "hunter3" if store_type == "jks" else SECRET
+    access = read_properties(
         tmp_path,
         "security.protocol=SSL",
         "ssl.truststore.type=PEM",
-        *(f"ssl.truststore.location={trusted}", f"ssl.truststore.password={SECRET}"),
-        *(f"ssl.keystore.location={client}", f"ssl.keystore.password={SECRET}"),
-        f"ssl.key.password={password}",
+        f"ssl.truststore.location={truststore}",
+        f"ssl.truststore.password={SECRET}",
+        f"ssl.keystore.location={keystore}",
+        f"ssl.keystore.password={SECRET}",
+        f"ssl.key.password={key_password}",
     )
+
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    (tmp_path / "node.pem").write_text(private_key(client.read_bytes(), SECRET, password))
+    (tmp_path / "node.pem").write_text(
+        private_key(keystore.read_bytes(), password=SECRET, key_password=key_password)
+    )
     context.load_cert_chain(tmp_path / "node.pem")
     context.load_verify_locations(tmp_path / "node.pem")
     context.verify_mode = ssl.CERT_REQUIRED
+
     with FakeKafka(tls=context) as node:
-        assert KafkaClient(access, Clock()).cluster(node.address, 10).cluster_id == "fake-cluster"
+        assert (
+            KafkaClient(access, Clock()).cluster(node.address, timeout=10).cluster_id
+            == "fake-cluster"
+        )
 
 
 def test_key_password_defaults_to_the_store_password() -> None:
-    assert "PRIVATE KEY" in private_key((STORES / "one_password.jks").read_bytes(), SECRET, "")
+    keystore = (STORES / "one_password.jks").read_bytes()
+    assert "PRIVATE KEY" in private_key(keystore, password=SECRET, key_password="")
 
 
 def test_unreadable_or_binary_file_is_a_usage_error(tmp_path: Path) -> None:
-    binary = written(tmp_path, b"\xfe\xed\xfe\xed\0\0")
-    for name, said in (
+    binary_file = write_properties(tmp_path, b"\xfe\xed\xfe\xed\0\0")
+    for path, expected_error in (
         (str(tmp_path), "Is a directory"),
-        (binary, "this is not a text file"),
+        (binary_file, "this is not a text file"),
         (f"{tmp_path}/none.properties", "none.properties: No such file"),
     ):
-        with pytest.raises(UsageError, match=said):
-            read_client_properties(name)
+        with pytest.raises(UsageError, match=expected_error):
+            read_client_properties(path)
 
 
 def test_plaintext_ignores_tls_settings(tmp_path: Path) -> None:
-    assert read(tmp_path) == KafkaAccess()
-    assert read(tmp_path, "ssl.truststore.location=/no/file").tls is None
+    assert read_properties(tmp_path) == KafkaAccess()
+    assert read_properties(tmp_path, "ssl.truststore.location=/no/file").tls is None
 
 
 def test_password_is_decoded_as_latin_1_like_in_java(tmp_path: Path) -> None:
-    jaas = f'sasl.jaas.config={SCRAM} required username="a" password="é";'
+    jaas = f'sasl.jaas.config={SCRAM_MODULE} required username="a" password="é";'
     text = "\n".join(["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=SCRAM-SHA-256", jaas])
     for data, password in (
         (text.encode("latin-1"), "é"),
         (text.encode(), "Ã©"),
         (b"\xef\xbb\xbf" + text.encode(), "Ã©"),
     ):
-        login = read_client_properties(written(tmp_path, data)).login
-        assert login is not None and login.password.reveal() == password
+        login = read_client_properties(write_properties(tmp_path, data)).login
+        assert login is not None
+        assert login.password.reveal() == password

@@ -1,5 +1,4 @@
-"""Options that a cluster's own file gives: they mean what they mean on the command line, which
-wins."""
+"""Options in a cluster file work like command-line options, but the command line overrides them."""
 
 import argparse
 import os
@@ -21,7 +20,7 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output.report import Report
 from tests.support.fakes.common import CapturedOutput
 
-OPTIONS = """
+SAMPLE_FILE_OPTIONS = """
         metrics: none
         check-interval: 30
         unhealthy-time-limit: 0.5
@@ -33,83 +32,119 @@ OPTIONS = """
 """
 
 
-def write(folder: Path, options: str, more: str = "") -> Path:
-    path = folder / "main.yaml"
+def table_rows(table: str) -> list[list[str]]:
+    """Split a table into rows, and each row into its cells, which are separated by ``|``."""
+    return [[cell.strip() for cell in row.split("|")] for row in table.strip().splitlines()]
+
+
+def write_cluster_file(directory: Path, options: str, extra_lines: str = "") -> Path:
+    path = directory / "main.yaml"
     path.write_text(
         "clusters:\n  east:\n    broker_list: [kafka1:9092]\n"
-        f"{more}    rolling_restart:{options}\nlocal_config: {{cluster: east}}\n"
+        f"{extra_lines}    rolling_restart:{options}\nlocal_config: {{cluster: east}}\n"
     )
     return path
 
 
-def merged(folder: Path, options: str, *words: str) -> tuple[argparse.Namespace, FileOptions]:
-    write(folder, options)
-    return merge(["-t", "main", *words], config_files.load("main", None, [folder]))
+def merge_with_file(
+    directory: Path, options: str, *cli_arguments: str
+) -> tuple[argparse.Namespace, FileOptions]:
+    write_cluster_file(directory, options)
+    return merge(
+        ["-t", "main", *cli_arguments],
+        config_files.load("main", name=None, search_path=[directory]),
+    )
 
 
-def made(folder: Path, *words: str) -> Setup:
-    """Make the setup of a run, as the command does."""
-    argv = ["-t", "main", "--discovery-base-path", str(folder), *words]
-    environ = {"HOME": str(folder)}
-    return make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
+def build_setup(directory: Path, *cli_arguments: str) -> Setup:
+    """Build the setup of a run from the cluster file in ``directory``, as the tool does."""
+    argv = ["-t", "main", "--discovery-base-path", str(directory), *cli_arguments]
+    environ = {"HOME": str(directory)}
+    return make_setup(
+        arguments.parse(argv), argv, environ=environ, ask=None, report=Report(CapturedOutput())
+    )
 
 
 def test_file_options_do_not_leak_into_the_next_parse(tmp_path: Path) -> None:
-    before = vars(make_parser().parse_args([]))
-    merged(tmp_path, OPTIONS, "--exclude", "4", "--accept-out-of-sync", "orders", "-v")
-    assert vars(make_parser().parse_args([])) == before
-    with pytest.raises(SystemExit) as ended:
+    defaults = vars(make_parser().parse_args([]))
+    merge_with_file(
+        tmp_path, SAMPLE_FILE_OPTIONS, "--exclude", "4", "--accept-out-of-sync", "orders", "-v"
+    )
+    assert vars(make_parser().parse_args([])) == defaults
+
+    with pytest.raises(SystemExit) as raised:
         make_parser().parse_args(["--check-count", "none"])
-    assert ended.value.code == ExitStatus.USAGE  # not an error that nobody expects
+    assert raised.value.code == ExitStatus.USAGE
 
 
 def test_file_options_parse_like_command_line_options(tmp_path: Path) -> None:
-    options, _ = merged(tmp_path, OPTIONS)
-    words = "-t main --metrics=none --check-interval=30 --unhealthy-time-limit=0.5 --task=upgrade"
-    words += " --controllers-last --allow-hosts=kafka4 --allow-hosts=*.example.com"
-    more = ("--stop-command=systemctl stop kafka", "--task-args=--to 4.1")
-    typed = arguments.parse([*words.split(), *more])
-    assert vars(options) | {"typed": None} == vars(typed) | {"typed": None}
+    options, _ = merge_with_file(tmp_path, SAMPLE_FILE_OPTIONS)
+    cli_options = arguments.parse(
+        [
+            "-t",
+            "main",
+            "--metrics=none",
+            "--check-interval=30",
+            "--unhealthy-time-limit=0.5",
+            "--task=upgrade",
+            "--controllers-last",
+            "--allow-hosts=kafka4",
+            "--allow-hosts=*.example.com",
+            "--stop-command=systemctl stop kafka",
+            "--task-args=--to 4.1",
+        ]
+    )
+
+    # `typed` records the literal command line, so it is expected to differ.
+    assert vars(options) | {"typed": None} == vars(cli_options) | {"typed": None}
 
 
-def test_command_in_the_file_may_fetch_a_secret(tmp_path: Path) -> None:
-    for name, value in (
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
         ("notify", 'curl -u "$BOT:$(cat ~/.bot)" https://chat.example.com/'),
         ("stop-command", "curl -u ops:$(cat /etc/lb.pw) http://lb/; service kafka stop"),
         ("task-args", "--routing-key R01"),
-    ):
-        options, _ = merged(tmp_path, f" {{task: x, {name}: '{value}'}}")
-        found = getattr(options, name.replace("-", "_"))
-        assert value in (found if isinstance(found, list) else [found])
+    ],
+)
+def test_command_in_the_file_may_fetch_a_secret(tmp_path: Path, name: str, value: str) -> None:
+    options, _ = merge_with_file(tmp_path, f" {{task: x, {name}: '{value}'}}")
+    parsed_value = getattr(options, name.replace("-", "_"))
+    assert value in (parsed_value if isinstance(parsed_value, list) else [parsed_value])
 
 
 def test_resume_command_overrides_the_canary_count_of_the_file(tmp_path: Path) -> None:
-    write(tmp_path, " {canary: 1}")
-    setup = made(tmp_path)
+    write_cluster_file(tmp_path, " {canary: 1}")
+    setup = build_setup(tmp_path)
+
     assert setup.pace.canary == 1
     assert " --canary 1 " in setup.resume([2], setup.pace)
     assert " --canary 0 " in setup.resume([2], replace(setup.pace, canary=0))
 
 
 @pytest.mark.parametrize(
-    ("in_file", "typed"),
+    ("options_yaml", "command_line"),
     [(" {isr-grace: 60s, allow-downtime: true}", ""), (" {}", "--isr-grace 60s --allow-downtime")],
 )
 def test_isr_grace_and_allow_downtime_apply_to_the_run_and_its_resume_command(
-    tmp_path: Path, in_file: str, typed: str
+    tmp_path: Path, options_yaml: str, command_line: str
 ) -> None:
-    write(tmp_path, in_file)
-    first = made(tmp_path, *typed.split())
-    words = shlex.split(first.resume([2], first.pace))
-    argv = words[words.index("-t") :]
+    write_cluster_file(tmp_path, options_yaml)
+    first_setup = build_setup(tmp_path, *command_line.split())
+
+    cli_arguments = shlex.split(first_setup.resume([2], first_setup.pace))
+    argv = cli_arguments[cli_arguments.index("-t") :]
     environ = {"HOME": str(tmp_path)}
-    resumed = make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
-    for setup in (first, resumed):
+    resumed_setup = make_setup(
+        arguments.parse(argv), argv, environ=environ, ask=None, report=Report(CapturedOutput())
+    )
+
+    for setup in (first_setup, resumed_setup):
         assert (setup.availability.isr_grace, setup.availability.allows_downtime) == (60, True)
 
 
-# options of a file | what was typed | which of the file give way
-GIVE_WAY = """
+# Columns: options in the file | command line | file options that the command line overrides
+OVERRIDES = """
 check-interval: 30, pause: 3 | --check-interval 10 | check-interval
 allow-hosts: [a, b] | --allow-hosts c | allow-hosts
 controllers-last: true | --controllers-first | controllers-last
@@ -135,24 +170,33 @@ report: /a/x | --metrics-file /a/x | report
 """
 
 
-@pytest.mark.parametrize("line", GIVE_WAY.strip().splitlines())
-def test_command_line_overrides_conflicting_file_options(tmp_path: Path, line: str) -> None:
-    lines, typed, gone = map(str.strip, line.split("|"))
-    options, found = merged(tmp_path, f" {{{lines}}}", *typed.split())
+@pytest.mark.parametrize(
+    ("options_yaml", "command_line", "overridden_names"), table_rows(OVERRIDES)
+)
+def test_command_line_overrides_conflicting_file_options(
+    tmp_path: Path, options_yaml: str, command_line: str, overridden_names: str
+) -> None:
+    options, file_options = merge_with_file(tmp_path, f" {{{options_yaml}}}", *command_line.split())
+
     assert list(arguments.problems(options)) == []
-    assert found.replaced == tuple(f"--{one}" for one in gone.split())
+    assert file_options.replaced == tuple(f"--{name}" for name in overridden_names.split())
 
 
-def test_command_line_source_option_overrides_the_metrics_source(tmp_path: Path) -> None:
-    for line, typed, source in (
+@pytest.mark.parametrize(
+    ("options_yaml", "command_line", "expected_source"),
+    [
         ("metrics: none", "--jmxproxy-port 9091", "jmxproxy"),
         ("metrics: jmxproxy, jmxproxy-port: 9091", "--jolokia-port 1", "jolokia"),
         ("jolokia-port: 8778", "", "jolokia"),
         ("jmxproxy-port: 9091", "--metrics none", "none"),
         ("jolokia-port: 8778", "--prometheus-port 9404", "prometheus"),
-    ):
-        options, _ = merged(tmp_path, f" {{{line}}}", *typed.split())
-        assert named_source(options) == source
+    ],
+)
+def test_command_line_source_option_overrides_the_metrics_source(
+    tmp_path: Path, options_yaml: str, command_line: str, expected_source: str
+) -> None:
+    options, _ = merge_with_file(tmp_path, f" {{{options_yaml}}}", *command_line.split())
+    assert named_source(options) == expected_source
 
 
 def test_every_flag_in_the_file_can_be_negated_on_the_command_line(tmp_path: Path) -> None:
@@ -160,27 +204,34 @@ def test_every_flag_in_the_file_can_be_negated_on_the_command_line(tmp_path: Pat
     assert {f"--{name}" for name in NOT_IN_A_FILE} <= parser._option_string_actions.keys()
     for action in parser._actions:
         name = action.option_strings[-1].removeprefix("--")
-        if action.nargs != 0 or name in NOT_IN_A_FILE or name.startswith(("no-", "controllers-")):
+        is_flag = action.nargs == 0
+        if not is_flag or name in NOT_IN_A_FILE or name.startswith(("no-", "controllers-")):
             continue
-        line = f"\n        {name}: true"
-        assert getattr(merged(tmp_path, line)[0], action.dest) is True
-        assert getattr(merged(tmp_path, line, f"--no-{name}")[0], action.dest) is False
+
+        options_yaml = f"\n        {name}: true"
+        options, _ = merge_with_file(tmp_path, options_yaml)
+        assert getattr(options, action.dest) is True
+        options, _ = merge_with_file(tmp_path, options_yaml, f"--no-{name}")
+        assert getattr(options, action.dest) is False
 
 
 def test_plan_lists_the_options_from_the_file(tmp_path: Path) -> None:
-    _, found = merged(tmp_path, " {metrics: none, stop-command: stop it}", "--metrics", "none")
-    assert found.lines() == [
+    _, file_options = merge_with_file(
+        tmp_path, " {metrics: none, stop-command: stop it}", "--metrics", "none"
+    )
+    assert file_options.lines() == [
         f"options in {tmp_path}/main.yaml: '--stop-command=stop it'; the command line overrides "
         "--metrics"
     ]
     assert FileOptions().lines() == []
-    assert FileOptions("/x", ("--pause=5",)).lines() == ["options in /x: --pause=5"]
-    (line,) = FileOptions("/x", replaced=("--pause",)).lines()
+    assert FileOptions(path="/x", words=("--pause=5",)).lines() == ["options in /x: --pause=5"]
+
+    (line,) = FileOptions(path="/x", replaced=("--pause",)).lines()
     assert line == "options in /x: none is used; the command line overrides --pause"
 
 
-# an option of a file | what is said of it
-WRONG = """
+# Columns: option in the file | part of the expected error
+INVALID_OPTIONS = """
 chek-interval: 3 | there is no such option; did you mean check-interval?
 check_interval: 3 | there is no such option; did you mean check-interval?
 --check-interval: 3 | there is no such option; did you mean check-interval?
@@ -203,46 +254,55 @@ stop-command: curl http://me:hunter2@stop/ | secrets do not belong in this file
 """
 
 
-@pytest.mark.parametrize("line", WRONG.strip().splitlines())
-def test_invalid_file_option_is_reported_with_its_key(tmp_path: Path, line: str) -> None:
-    option, said = map(str.strip, line.split("|"))
+@pytest.mark.parametrize(("option", "expected_error"), table_rows(INVALID_OPTIONS))
+def test_invalid_file_option_is_reported_with_its_key(
+    tmp_path: Path, option: str, expected_error: str
+) -> None:
     with pytest.raises(UsageError) as error:
-        merged(tmp_path, f"\n        {option}")
-    text = str(error.value)
-    assert said in text and "\n" not in text and "hunter2" not in text
-    place = f"{tmp_path}/main.yaml: clusters.east.rolling_restart.{option.partition(':')[0]}"
-    assert text.startswith(place) or "home folder" in said
+        merge_with_file(tmp_path, f"\n        {option}")
+    message = str(error.value)
+    assert expected_error in message
+    assert "\n" not in message
+    assert "hunter2" not in message
+
+    key = option.partition(":")[0]
+    assert message.startswith(f"{tmp_path}/main.yaml: clusters.east.rolling_restart.{key}")
 
 
 @pytest.mark.parametrize("indent", ["", "  "])
 def test_options_outside_a_cluster_are_rejected(tmp_path: Path, indent: str) -> None:
-    """They would be left out in silence."""
+    """Otherwise, the misplaced options would be silently ignored."""
     (tmp_path / "main.yaml").write_text(
         "clusters:\n  east:\n    broker_list: [kafka1:9092]\n"
         f"{indent}rolling_restart:\n{indent}  check-interval: 30\n"
     )
     with pytest.raises(UsageError, match="Move it under a cluster, next to its broker_list: east$"):
-        config_files.load("main", "east", [tmp_path])
+        config_files.load("main", name="east", search_path=[tmp_path])
 
 
 def test_world_writable_file_with_options_is_rejected(tmp_path: Path) -> None:
-    path = write(tmp_path, " {metrics: none}")
+    path = write_cluster_file(tmp_path, " {metrics: none}")
     path.chmod(0o666)
     with pytest.raises(UsageError, match="this file is world-writable") as error:
-        config_files.load("main", None, [tmp_path])
+        config_files.load("main", name=None, search_path=[tmp_path])
     assert error.value.code == "configuration-permissions"
-    path.chmod(0o664)  # a group is chosen by somebody
-    assert config_files.load("main", None, [tmp_path]).options == {"metrics": "none"}
+
+    path.chmod(0o664)  # A group-writable file is accepted, because its owner chose the group.
+    cluster = config_files.load("main", name=None, search_path=[tmp_path])
+    assert cluster.options == {"metrics": "none"}
 
 
-def test_repeatable_option_accepts_a_list(tmp_path: Path) -> None:
-    for value, names in (("[state=a, offline=b]", ["a", "b"]), ("state=a", ["a"])):
-        options, _ = merged(tmp_path, f"\n        prometheus-name: {value}")
-        assert [one.metric for one in options.prometheus_name] == names
+@pytest.mark.parametrize(
+    ("value", "names"), [("[state=a, offline=b]", ["a", "b"]), ("state=a", ["a"])]
+)
+def test_repeatable_option_accepts_a_list(tmp_path: Path, value: str, names: list[str]) -> None:
+    options, _ = merge_with_file(tmp_path, f"\n        prometheus-name: {value}")
+    assert [metric_name.metric for metric_name in options.prometheus_name] == names
 
 
-# options of a file | what was typed | what is said; FILE stands for the path of the file
-USELESS = """
+# Columns: options in the file | command line | part of the expected error.
+# FILE is a placeholder for the path of the cluster file.
+INEFFECTIVE_OPTIONS = """
 jmxproxy-ca: /ca.pem | | requires https: add --jmxproxy-scheme https FILE sets --jmxproxy-ca
 listener: SSL | | --listener applies only to ZooKeeper, which main/east does not use
 metrics-over-ssh: true | | off by default with KRaft: add --metrics FILE sets --metrics-over-ssh
@@ -258,136 +318,183 @@ jmxproxy-scheme: https | --jmxproxy-ca /none.pem | --jmxproxy-ca /none.pem: No s
 """
 
 
-@pytest.mark.parametrize("line", USELESS.strip("\n").splitlines())
-def test_option_without_effect_is_rejected(tmp_path: Path, line: str) -> None:
-    lines, typed, said = map(str.strip, line.split("|"))
-    write(tmp_path, f" {{{lines}}}")
+@pytest.mark.parametrize(
+    ("options_yaml", "command_line", "expected_error"), table_rows(INEFFECTIVE_OPTIONS)
+)
+def test_option_without_effect_is_rejected(
+    tmp_path: Path, options_yaml: str, command_line: str, expected_error: str
+) -> None:
+    write_cluster_file(tmp_path, f" {{{options_yaml}}}")
     with pytest.raises(UsageError) as error:
-        made(tmp_path, *typed.split())
-    assert said.replace("FILE", f"({tmp_path}/main.yaml") in str(error.value)
-    assert ("main.yaml sets" in str(error.value)) is (bool(lines) and not typed)
+        build_setup(tmp_path, *command_line.split())
+    assert expected_error.replace("FILE", f"({tmp_path}/main.yaml") in str(error.value)
+
+    is_caused_by_file = bool(options_yaml) and not command_line
+    assert ("main.yaml sets" in str(error.value)) is is_caused_by_file
 
 
 def test_file_option_that_this_run_does_not_need_is_accepted(tmp_path: Path) -> None:
-    write(tmp_path, " {task-timeout: 5m, controllers-last: true, pause: 2m}")
-    setup = made(tmp_path)
-    assert setup.settings.task_timeout == 300 and setup.pace.pause == 120
-    assert made(tmp_path, "--roles", "all").settings.controllers_first is False
+    write_cluster_file(tmp_path, " {task-timeout: 5m, controllers-last: true, pause: 2m}")
+    setup = build_setup(tmp_path)
+
+    assert setup.settings.task_timeout == 300
+    assert setup.pace.pause == 120
+    assert build_setup(tmp_path, "--roles", "all").settings.controllers_first is False
 
 
-def called(words: str, **environ: str) -> Call:
-    """Return how a run was called in our folder."""
-    argv = ["-t", "main", *words.split()]
-    setup = make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
+def recorded_call(cli_arguments: str, **environ: str) -> Call:
+    """Set up a run in the current directory, and return the `Call` behind its resume command."""
+    argv = ["-t", "main", *cli_arguments.split()]
+    setup = make_setup(
+        arguments.parse(argv), argv, environ=environ, ask=None, report=Report(CapturedOutput())
+    )
     resume: Any = setup.resume
     return resume.args[0]
 
 
-@pytest.mark.parametrize("words", ["", "--discovery-base-path {}", "--discovery-base-path={}"])
-def test_resume_command_pins_the_cluster_and_discovery_path(tmp_path: Path, words: str) -> None:
-    """There, KAFKA_DISCOVERY_DIR may be another one, as may the folder, and the local cluster."""
-    write(tmp_path, " {}")
-    relative = os.path.relpath(tmp_path)
-    call = called(words.format(relative), HOME=str(tmp_path), KAFKA_DISCOVERY_DIR=relative)
-    line = shlex.split(resume_line(replace(call, program="krr"), None, [3]))
-    again = arguments.parse(line[1:])
-    assert os.path.isabs(again.discovery_base_path) and line.count("--discovery-base-path") == 1
-    there = config_files.load("main", again.cluster_name, [Path(again.discovery_base_path)])
-    assert (there.name, again.cluster_name, again.broker_ids) == ("east", "east", [3])
+@pytest.mark.parametrize(
+    "cli_arguments", ["", "--discovery-base-path {}", "--discovery-base-path={}"]
+)
+def test_resume_command_pins_the_cluster_and_discovery_path(
+    tmp_path: Path, cli_arguments: str
+) -> None:
+    """The run may be resumed with another KAFKA_DISCOVERY_DIR, directory or local cluster."""
+    write_cluster_file(tmp_path, " {}")
+    relative_path = os.path.relpath(tmp_path)
+    call = recorded_call(
+        cli_arguments.format(relative_path), HOME=str(tmp_path), KAFKA_DISCOVERY_DIR=relative_path
+    )
+
+    resume_argv = shlex.split(resume_line(replace(call, program="krr"), began=None, ids=[3]))
+    options = arguments.parse(resume_argv[1:])
+    assert os.path.isabs(options.discovery_base_path)
+    assert resume_argv.count("--discovery-base-path") == 1
+
+    cluster = config_files.load(
+        "main", name=options.cluster_name, search_path=[Path(options.discovery_base_path)]
+    )
+    assert (cluster.name, options.cluster_name, options.broker_ids) == ("east", "east", [3])
 
 
 def test_resume_command_changes_directory_for_relative_paths_in_the_file(tmp_path: Path) -> None:
     (tmp_path / "x.conf").touch()
-    relative = os.path.relpath(tmp_path / "x.conf")
-    of_kafka = f"    command_config: {relative}\n"
-    for options, more in (f" {{ssh-config: {relative}}}", ""), (" {}", of_kafka):
-        write(tmp_path, options, more)
-        call = called(f"--discovery-base-path {tmp_path}", HOME=str(tmp_path))
+    relative_path = os.path.relpath(tmp_path / "x.conf")
+    ssh_config_yaml = f" {{ssh-config: {relative_path}}}"
+    command_config_yaml = f"    command_config: {relative_path}\n"
+
+    for options, extra_lines in ((ssh_config_yaml, ""), (" {}", command_config_yaml)):
+        write_cluster_file(tmp_path, options, extra_lines=extra_lines)
+        call = recorded_call(f"--discovery-base-path {tmp_path}", HOME=str(tmp_path))
         assert call.program.startswith(f"cd {os.getcwd()} && ")
 
 
-@pytest.mark.parametrize("is_dry", [False, True])
-def test_file_configures_outputs_and_dry_run_writes_only_html(tmp_path: Path, is_dry: bool) -> None:
-    page, metrics, events = (tmp_path / name for name in ("roll.html", "roll.prom", "events"))
-    write(tmp_path, f" {{report-html: {page}, metrics-file: {metrics}, notify: 'cat >> {events}'}}")
+@pytest.mark.parametrize("is_dry_run", [False, True])
+def test_file_configures_outputs_and_dry_run_writes_only_html(
+    tmp_path: Path, is_dry_run: bool
+) -> None:
+    html_file = tmp_path / "roll.html"
+    metrics_file = tmp_path / "roll.prom"
+    events_file = tmp_path / "events"
+    write_cluster_file(
+        tmp_path,
+        f" {{report-html: {html_file}, metrics-file: {metrics_file},"
+        f" notify: 'cat >> {events_file}'}}",
+    )
     argv = ["-t", "main", "--discovery-base-path", str(tmp_path)]
-    argv += ["--dry-run"] if is_dry else []
+    if is_dry_run:
+        argv.append("--dry-run")
     report = Report(CapturedOutput())
-    make_setup(arguments.parse(argv), argv, {"HOME": str(tmp_path)}, None, report).follow()
-    report.end(Outcome(0, "all is well", "done"))
-    assert "all is well" in page.read_text()
-    assert metrics.exists() is events.exists() is not is_dry
+    setup = make_setup(
+        arguments.parse(argv), argv, environ={"HOME": str(tmp_path)}, ask=None, report=report
+    )
+
+    setup.follow()  # opens the outputs
+    report.end(Outcome(status=0, message="all is well", code="done"))
+
+    assert "all is well" in html_file.read_text()
+    assert metrics_file.exists() == (not is_dry_run)
+    assert events_file.exists() == (not is_dry_run)
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only root can make a file another user's")
+@pytest.mark.skipif(os.getuid() != 0, reason="only root can change the owner of a file")
 def test_other_users_file_in_a_world_writable_directory_is_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Whoever owns a file may write it, so a sticky folder such as /tmp does not help."""
-    stranger = 4242
+    """The owner of a file can always modify it, so a sticky directory such as /tmp is no safer."""
+    other_uid = 4242
     monkeypatch.setattr(os, "getuid", lambda: 4343)
     monkeypatch.delenv("SUDO_UID", raising=False)
-    open_folder, safe = tmp_path / "open", tmp_path / "safe"
-    checkout = open_folder / "checkout"
-    for folder in (open_folder, checkout, safe):
-        folder.mkdir()
-    for folder in (open_folder, checkout):
-        write(folder, " {notify: 'true'}")
-        os.chown(folder / "main.yaml", stranger, -1)
-    os.chown(checkout, stranger, -1)
-    (safe / "main.yaml").symlink_to("../link")
-    (tmp_path / "link").symlink_to(open_folder / "main.yaml")
+
+    # The other user's files are reached directly, through a subdirectory and through symlinks.
+    shared_directory = tmp_path / "open"
+    private_directory = tmp_path / "safe"
+    checkout = shared_directory / "checkout"
+    for directory in (shared_directory, checkout, private_directory):
+        directory.mkdir()
+    for directory in (shared_directory, checkout):
+        write_cluster_file(directory, " {notify: 'true'}")
+        os.chown(directory / "main.yaml", uid=other_uid, gid=-1)
+    os.chown(checkout, uid=other_uid, gid=-1)
+    (private_directory / "main.yaml").symlink_to("../link")
+    (tmp_path / "link").symlink_to(shared_directory / "main.yaml")
+
     for mode in (0o1777, 0o777):
-        open_folder.chmod(mode)
-        for folder, planted in (
-            (open_folder, open_folder / "main.yaml"),
+        shared_directory.chmod(mode)
+        for directory, untrusted_path in (
+            (shared_directory, shared_directory / "main.yaml"),
             (checkout, checkout),
-            (safe, open_folder / "main.yaml"),
+            (private_directory, shared_directory / "main.yaml"),
         ):
             with pytest.raises(UsageError) as error:
-                config_files.load("main", None, [folder])
+                config_files.load("main", name=None, search_path=[directory])
             assert error.value.code == "configuration-permissions"
-            assert str(error.value).endswith(f"run as root: chown -h root {planted}")
-            monkeypatch.setenv("SUDO_UID", str(stranger))
-            assert config_files.load("main", None, [folder]).options
+            assert str(error.value).endswith(f"run as root: chown -h root {untrusted_path}")
+
+            # The file is trusted if its owner is the user who ran sudo.
+            monkeypatch.setenv("SUDO_UID", str(other_uid))
+            assert config_files.load("main", name=None, search_path=[directory]).options
             monkeypatch.delenv("SUDO_UID")
-    open_folder.chmod(0o775)  # another admin's: only whom the folder's owner chose can write there
-    for folder in (open_folder, checkout, safe):
-        assert config_files.load("main", None, [folder]).options
+
+    # A group-writable directory is accepted, because its owner chose who can write to it.
+    shared_directory.chmod(0o775)
+    for directory in (shared_directory, checkout, private_directory):
+        assert config_files.load("main", name=None, search_path=[directory]).options
 
 
 def test_a_list_is_used_in_full_up_to_its_limit(tmp_path: Path) -> None:
-    write(tmp_path, OPTIONS)
-    cluster = config_files.load("main", None, [tmp_path])
+    write_cluster_file(tmp_path, SAMPLE_FILE_OPTIONS)
+    cluster = config_files.load("main", name=None, search_path=[tmp_path])
     paths = [f"/etc/kafka/{number}" for number in range(10_000)]
     options, _ = merge(["-t", "main"], replace(cluster, options={"if-newer": paths}))
     assert options.if_newer == paths
+
     with pytest.raises(UsageError, match="if-newer: too many items .10,001; the limit is 10,000"):
         merge(["-t", "main"], replace(cluster, options={"if-newer": [*paths, "/opt"]}))
 
 
 def test_a_value_above_its_limit_is_refused(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match="stop-command: exceeds the 128 KiB limit"):
-        merged(tmp_path, f" {{stop-command: {'x' * (2**17 + 1)}}}")
+        merge_with_file(tmp_path, f" {{stop-command: {'x' * (2**17 + 1)}}}")
 
 
-@pytest.mark.parametrize("ignored", ['["batch-*", reports]', "batch-*,reports"])
-def test_the_file_can_watch_clients(tmp_path: Path, ignored: str) -> None:
-    text = f"\n        watch-clients: true\n        ignore-clients: {ignored}"
-    options, _ = merged(tmp_path, text)
+@pytest.mark.parametrize("patterns", ['["batch-*", reports]', "batch-*,reports"])
+def test_watch_clients_can_be_enabled_in_the_cluster_file(tmp_path: Path, patterns: str) -> None:
+    text = f"\n        watch-clients: true\n        ignore-clients: {patterns}"
+    options, _ = merge_with_file(tmp_path, text)
     assert (options.watch_clients, options.ignore_clients) == (True, ["batch-*", "reports"])
-    settings = made(tmp_path).settings
+
+    settings = build_setup(tmp_path).settings
     assert (settings.watch_clients, list(settings.ignore_clients)) == (True, ["batch-*", "reports"])
-    assert not made(tmp_path, "--no-watch-clients").settings.watch_clients
+    assert not build_setup(tmp_path, "--no-watch-clients").settings.watch_clients
 
 
 def test_clients_can_be_ignored_when_only_the_file_watches_them(tmp_path: Path) -> None:
-    write(tmp_path, "\n        watch-clients: true")
-    settings = made(tmp_path, "--ignore-clients", "orders").settings
+    write_cluster_file(tmp_path, "\n        watch-clients: true")
+    settings = build_setup(tmp_path, "--ignore-clients", "orders").settings
     assert (settings.watch_clients, list(settings.ignore_clients)) == (True, ["orders"])
 
 
 def test_ignore_clients_accepts_a_trailing_comma(tmp_path):
-    write(tmp_path, "\n        watch-clients: true")
-    settings = made(tmp_path, "--ignore-clients", "app[eu], batch-*,").settings
+    write_cluster_file(tmp_path, "\n        watch-clients: true")
+    settings = build_setup(tmp_path, "--ignore-clients", "app[eu], batch-*,").settings
     assert list(settings.ignore_clients) == ["app[eu]", "batch-*"]

@@ -1,5 +1,4 @@
-"""Command lines as people have them in scripts and in cron, some for each group of options: the
-command that goes on means the same."""
+"""The resume command preserves the options of typical command lines from scripts and cron jobs."""
 
 import shlex
 from datetime import datetime, timezone
@@ -8,7 +7,7 @@ from typing import Any
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.resume import REPLACED, Call, resume_line
 
-LINES = r"""
+COMMAND_LINES = r"""
 -t main -c us-east --discovery-base-path /srv/discovery
 --bootstrap-server kafka.auth:9092 --command-config ~/admin.properties
 -t main -b 3 1 12-14
@@ -41,24 +40,29 @@ LINES = r"""
 """
 
 
-def meaning(words: list[str]) -> dict[str, Any]:
-    """Return what a command line sets that is not the default."""
-    usual = vars(parse(["-t", "main"]))
-    found = {name: one for name, one in vars(parse(words)).items() if one != usual[name]}
-    return {name: one for name, one in found.items() if name != "typed"}
+def non_default_options(argv: list[str]) -> dict[str, Any]:
+    defaults = vars(parse(["-t", "main"]))
+    options = vars(parse(argv))
+    del options["typed"]  # the literal command line, which is not an option
+    return {name: value for name, value in options.items() if value != defaults[name]}
 
 
 def test_resume_command_keeps_all_options_except_the_broker_selection() -> None:
-    began = datetime(2026, 11, 24, 3, tzinfo=timezone.utc)
-    seen: set[str] = set()
-    for line in LINES.strip().splitlines():
-        words = shlex.split(line)
-        known = meaning(words)
-        seen |= known.keys()
-        again = meaning(
-            shlex.split(resume_line(Call("krr", parse(words).typed), began, [2, 3]))[1:]
-        )
-        assert again.pop("broker_ids") == [2, 3] and again.pop("started_before") > 0
-        assert again.pop("until", None) == known.get("until")
-        assert again == {name: one for name, one in known.items() if name not in REPLACED}
-    assert len(seen) > 50
+    started_at = datetime(2026, 11, 24, 3, tzinfo=timezone.utc)
+    covered_options: set[str] = set()
+    for line in COMMAND_LINES.strip().splitlines():
+        argv = shlex.split(line)
+        options = non_default_options(argv)
+        covered_options |= options.keys()
+        expected_options = {name: value for name, value in options.items() if name not in REPLACED}
+
+        call = Call(program="krr", typed=parse(argv).typed)
+        _program, *resume_argv = shlex.split(resume_line(call, began=started_at, ids=[2, 3]))
+        resume_options = non_default_options(resume_argv)
+
+        assert resume_options.pop("broker_ids") == [2, 3]
+        assert resume_options.pop("started_before") > 0
+        assert resume_options.pop("until", None) == options.get("until")
+        assert resume_options == expected_options
+
+    assert len(covered_options) > 50

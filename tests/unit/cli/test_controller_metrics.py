@@ -1,4 +1,4 @@
-"""Which dedicated controllers are asked for metrics, and where."""
+"""Which dedicated controllers are queried for metrics, and at which address."""
 
 from pathlib import Path
 from typing import Any
@@ -15,35 +15,51 @@ from kafka_rolling_restart.output.report import Report
 from tests.support.fakes.common import CapturedOutput
 
 BROKER = Broker(1, "127.0.0.1")
-ALONE = Broker(7, "127.0.0.7", is_broker=False, is_controller=True)
-BESIDE = Broker(8, "127.0.0.1", is_broker=False, is_controller=True)
-NODES = {one.id: one for one in (BROKER, ALONE, BESIDE)}
+CONTROLLER_ON_OWN_HOST = Broker(7, "127.0.0.7", is_broker=False, is_controller=True)
+CONTROLLER_ON_BROKER_HOST = Broker(8, "127.0.0.1", is_broker=False, is_controller=True)
+NODES = {node.id: node for node in (BROKER, CONTROLLER_ON_OWN_HOST, CONTROLLER_ON_BROKER_HOST)}
 
 
-def addresses(folder: Path, *words: str, cluster: str = "--bootstrap-server") -> dict[int, str]:
-    """Return where the controllers are asked, if all nodes are restarted."""
+def controller_endpoints(
+    directory: Path, *options: str, cluster: str = "--bootstrap-server"
+) -> dict[int, str]:
+    """Return the metrics endpoint of each controller, for a run that restarts all nodes."""
     roles = [] if cluster == "--zookeeper" else ["--roles", "all"]
-    argv = [cluster, "127.0.0.1:9092", *roles, *words]
-    environ = {"HOME": str(folder)}
-    setup = make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
-    found: dict[int, Any] = controller_sources(setup, NODES, [*NODES.values()], Clock(), {})
-    return {one: source.read().reason.partition(": ")[0] for one, source in found.items()}
+    argv = [cluster, "127.0.0.1:9092", *roles, *options]
+    environ = {"HOME": str(directory)}
+    setup = make_setup(
+        arguments.parse(argv), argv, environ=environ, ask=None, report=Report(CapturedOutput())
+    )
+    sources: dict[int, Any] = controller_sources(
+        setup, NODES, plan=[*NODES.values()], clock=Clock(), shells={}
+    )
+    return {node_id: source.read().reason.partition(": ")[0] for node_id, source in sources.items()}
 
 
 def test_controller_metrics_are_not_read_from_a_brokers_address(tmp_path: Path) -> None:
-    """At that of a broker on its host, the broker would answer in its place."""
-    assert addresses(tmp_path) == {}
-    assert addresses(tmp_path, "--metrics=jolokia") == {7: "Jolokia at 127.0.0.7:8778"}
-    same = addresses(tmp_path, "--metrics=jolokia", "--controller-metrics-port=8778")
-    assert same == {7: "Jolokia at 127.0.0.7:8778"}
-    other = addresses(tmp_path, "--metrics=jolokia", "--controller-metrics-port=7770")
-    assert other == {7: "Jolokia at 127.0.0.7:7770", 8: "Jolokia at 127.0.0.1:7770"}
+    """Controller 8 shares a broker's host, so on the same port the broker would respond instead."""
+    assert controller_endpoints(tmp_path) == {}
+    assert controller_endpoints(tmp_path, "--metrics=jolokia") == {7: "Jolokia at 127.0.0.7:8778"}
+    with_broker_port = controller_endpoints(
+        tmp_path, "--metrics=jolokia", "--controller-metrics-port=8778"
+    )
+    assert with_broker_port == {7: "Jolokia at 127.0.0.7:8778"}
+
+    with_own_port = controller_endpoints(
+        tmp_path, "--metrics=jolokia", "--controller-metrics-port=7770"
+    )
+    assert with_own_port == {7: "Jolokia at 127.0.0.7:7770", 8: "Jolokia at 127.0.0.1:7770"}
 
 
-def test_controller_metrics_port_without_effect_is_rejected(tmp_path: Path) -> None:
-    for cluster, said in (
+@pytest.mark.parametrize(
+    ("cluster", "expected_error"),
+    [
         ("--bootstrap-server", "metrics are off by default with KRaft: add --metrics"),
         ("--zookeeper", "applies only to KRaft"),
-    ):
-        with pytest.raises(UsageError, match=said):
-            addresses(tmp_path, "--controller-metrics-port=7770", cluster=cluster)
+    ],
+)
+def test_controller_metrics_port_without_effect_is_rejected(
+    tmp_path: Path, cluster: str, expected_error: str
+) -> None:
+    with pytest.raises(UsageError, match=expected_error):
+        controller_endpoints(tmp_path, "--controller-metrics-port=7770", cluster=cluster)

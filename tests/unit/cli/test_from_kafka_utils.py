@@ -1,5 +1,7 @@
-"""Command lines and tasks of kafka-utils, and of our earlier versions: the facts are those of its
-version 4.1.0, run with Python 3.8. What differs is on the page coming-from-kafka-utils.rst."""
+"""Command lines and tasks from kafka-utils, and from earlier versions of this tool, still work.
+
+The reference is kafka-utils 4.1.0 on Python 3.8. coming-from-kafka-utils.rst lists the differences.
+"""
 
 import shlex
 from pathlib import Path
@@ -11,13 +13,14 @@ from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.task import load
 from tests.support.readers.manual import page
 
-COMMANDS = (  # that a shell takes are sent as they were typed
+# Any valid shell command is passed on unchanged.
+SHELL_COMMANDS = (
     "logger 'Kafka wird gestoppt… → ✔ 🛑'; service kafka stop",
     "cut -d'\t' -f1 pids | xargs kill",
     'logger "$(echo "it\'s over")"; service kafka stop',
     "sh <<E\n# it's over\nservice kafka stop\nE",
 )
-LINES: dict[str, dict[str, Any]] = {
+EXPECTED_OPTIONS: dict[str, dict[str, Any]] = {
     "-tmain -cus-east -b 3 1 -v": {"cluster_name": "us-east", "broker_ids": [3, 1], "verbose": 1},
     "-t main -b 1 -b 2": {"broker_ids": [2]},
     "--cluster-type=main --discovery-base-path /srv": {"discovery_base_path": "/srv"},
@@ -34,10 +37,13 @@ LINES: dict[str, dict[str, Any]] = {
         "task_args": ["--to 3.9", ""],
     },
     "-t main --started-before 2500000s": {"started_before": 2_500_000},
-    **{f"-t main --stop-command {shlex.quote(one)}": {"stop_command": one} for one in COMMANDS},
+    **{
+        f"-t main --stop-command {shlex.quote(command)}": {"stop_command": command}
+        for command in SHELL_COMMANDS
+    },
 }
-# why a line that kafka-utils takes is refused, as the page tells
-REFUSED = {
+# Command lines that kafka-utils accepts but this tool rejects, each with its documented reason.
+REJECTED_COMMAND_LINES = {
     "--zookeeper zk --skip 1 -b 2": "It cannot be combined with ``--skip``",
     "-t main --check-count 0": "must be 1 or more",
     "-t main --unhealthy-time-limit 0": "must be greater than 0",
@@ -47,22 +53,27 @@ REFUSED = {
 }
 
 
-def test_kafka_utils_command_lines_keep_their_meaning() -> None:
-    usual = vars(parse(["-t", "main"]))
-    for line, meant in LINES.items():
-        found = vars(parse(shlex.split(line)))
-        del found["typed"]
-        assert {name: one for name, one in found.items() if one != usual[name]} == meant
+@pytest.mark.parametrize(("line", "expected_options"), EXPECTED_OPTIONS.items())
+def test_kafka_utils_command_lines_keep_their_meaning(
+    line: str, expected_options: dict[str, Any]
+) -> None:
+    defaults = vars(parse(["-t", "main"]))
+    options = vars(parse(shlex.split(line)))
+    del options["typed"]
+
+    assert {
+        name: value for name, value in options.items() if value != defaults[name]
+    } == expected_options
 
 
-def test_rejected_command_lines_are_documented() -> None:
-    for line, why in REFUSED.items():
-        with pytest.raises(SystemExit):
-            parse(shlex.split(line))
-        assert why in " ".join(page("coming-from-kafka-utils.rst").split())
+@pytest.mark.parametrize(("line", "documented_reason"), REJECTED_COMMAND_LINES.items())
+def test_rejected_command_lines_are_documented(line: str, documented_reason: str) -> None:
+    with pytest.raises(SystemExit):
+        parse(shlex.split(line))
+    assert documented_reason in " ".join(page("coming-from-kafka-utils.rst").split())
 
 
-BOTH = """
+PRE_AND_POST_STOP_SOURCE = """
 from kafka_utils.kafka_rolling_restart.task import PostStopTask, PreStopTask
 class Before(PreStopTask):
     def parse_args(self, args): return args
@@ -70,7 +81,7 @@ class Before(PreStopTask):
 class After(PostStopTask):
     def run(self, host): pass
 """
-HEIRS = """
+SUBCLASS_SOURCE = """
 from kafka_utils.kafka_rolling_restart.task import PreStopTask
 class Base(PreStopTask):
     def run(self, host): pass
@@ -79,31 +90,38 @@ class Heir(Base):
         super().__init__(args)
         self.seen = []
 """
-MIXED = """
+IMPORTED_AND_OWN_TASK_SOURCE = """
 from both import Before
 from kafka_utils.kafka_rolling_restart.task import PostStopTask
 class Mine(PostStopTask):
     def run(self, host): pass
 """
-OURS = "from kafka_rolling_restart.task import *\n"
-DRAIN = f"{OURS}class Drain(PreStopTask):\n    def run(self, host): pass\n"
-MINE = f"{OURS}class Mine(PreStopTask):\n    def run(self, host): ArgumentParser()\n"
-ORDER = f"""{OURS}
+IMPORT_TASK_API = "from kafka_rolling_restart.task import *\n"
+DRAIN_SOURCE = f"{IMPORT_TASK_API}class Drain(PreStopTask):\n    def run(self, host): pass\n"
+OWN_TASK_SOURCE = (
+    f"{IMPORT_TASK_API}class Mine(PreStopTask):\n    def run(self, host): ArgumentParser()\n"
+)
+TWO_PHASE_SOURCE = f"""{IMPORT_TASK_API}
 class Warm(PostStopTask):
     def run(self, host): pass
 class Silence(PreStopTask, PostStopTask):
     def run(self, host): pass
 """
-FILES = {
-    **{"both": BOTH, "heirs": HEIRS, "mixed": MIXED, "deep/low": BOTH},
-    **{"my_common": DRAIN, "my_com": f"from my_common import Drain\n{MINE}", "order": ORDER},
-    # what it says of kafka_utils imports nothing
-    "one": f'"""Not for kafka_utils."""\nfrom my_common import Drain\n{MINE}',
+TASK_MODULES = {
+    "both": PRE_AND_POST_STOP_SOURCE,
+    "heirs": SUBCLASS_SOURCE,
+    "mixed": IMPORTED_AND_OWN_TASK_SOURCE,
+    "deep/low": PRE_AND_POST_STOP_SOURCE,
+    "my_common": DRAIN_SOURCE,
+    "my_com": f"from my_common import Drain\n{OWN_TASK_SOURCE}",
+    "order": TWO_PHASE_SOURCE,
+    # This module mentions kafka_utils in its docstring, but does not import it.
+    "one": f'"""Not for kafka_utils."""\nfrom my_common import Drain\n{OWN_TASK_SOURCE}',
 }
 
 
 @pytest.mark.parametrize(
-    ("names", "arguments", "before", "after"),
+    ("modules", "arguments", "expected_pre_stop", "expected_post_stop"),
     [
         ("both", ["--to '3.9 .1'"], ["Before"], ["After"]),
         ("both heirs", ["x", "y"], ["Before", "Heir"], ["After"]),
@@ -112,19 +130,26 @@ FILES = {
         ("deep:low", ["x"], ["Before"], ["After"]),
         ("one", [], ["Mine"], []),
         ("my_common", [], ["Drain"], []),
-        ("my_com", [], ["Drain", "Mine"], []),  # a module beside it begins with its name
+        # The name my_com is a prefix of my_common, the module that Drain is imported from.
+        ("my_com", [], ["Drain", "Mine"], []),
         ("order", [], ["Silence"], ["Warm", "Silence"]),
     ],
 )
 def test_kafka_utils_tasks_are_loaded_unchanged(
-    task_directory: Path, names: str, arguments: list[str], before: list[str], after: list[str]
+    task_directory: Path,
+    modules: str,
+    arguments: list[str],
+    expected_pre_stop: list[str],
+    expected_post_stop: list[str],
 ) -> None:
     (task_directory / "deep").mkdir()
-    for name, text in FILES.items():
+    for name, text in TASK_MODULES.items():
         (task_directory / f"{name}.py").write_text(text)
-    tasks = load(names.split(), arguments)
-    assert [type(one).__name__ for one in tasks.pre_stop] == before
-    assert [type(one).__name__ for one in tasks.post_stop] == after
+
+    tasks = load(modules.split(), arguments)
+    assert [type(task).__name__ for task in tasks.pre_stop] == expected_pre_stop
+    assert [type(task).__name__ for task in tasks.post_stop] == expected_post_stop
+
     tasks.pre_stop[-1].run("n1")
-    if before[0] == "Before":
+    if expected_pre_stop[0] == "Before":
         assert tasks.pre_stop[0].args == shlex.split(arguments[0])

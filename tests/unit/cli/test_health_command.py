@@ -1,4 +1,4 @@
-"""--health and --wait-healthy."""
+"""Tests of the --health and --wait-healthy commands."""
 
 import json
 import os
@@ -29,17 +29,23 @@ from tests.support.fakes.common import CapturedOutput
 from tests.support.fakes.kafka import FakeKafka, FakeState
 from tests.support.readers.json_report import HEALTH_VALIDATOR
 
-CLUSTER = {
+# By default, --wait-healthy needs 12 healthy checks, 10 s apart.
+HEALTHY_STREAK_S = 110
+MAX_UNDISTURBED_WAIT_S = 125
+CLUSTER_OPTIONS = {
     KRAFT: ("--bootstrap-server", "127.0.0.1:9092"),
     ZOOKEEPER: ("--zookeeper", "127.0.0.1:2181", "--metrics", "none"),
 }
-on_both = pytest.mark.parametrize("registry", CLUSTER)
+on_kraft_and_zookeeper = pytest.mark.parametrize("registry", CLUSTER_OPTIONS)
 
 
-def cluster(registry: str = KRAFT, is_rolling: bool = False) -> World:
-    """Return four brokers, of which each two neighbours share a partition."""
+def make_world(registry: str = KRAFT, is_rolling: bool = False) -> World:
+    """Return a cluster of four brokers, in which brokers with adjacent ids share a partition."""
     schedule = Schedule(
-        (BrokerBehaviour(),) * 4, registry=registry, has_usable_listener=True, replication_factor=2
+        brokers=(BrokerBehaviour(),) * 4,
+        registry=registry,
+        has_usable_listener=True,
+        replication_factor=2,
     )
     world = World(schedule)
     if not is_rolling:
@@ -47,18 +53,18 @@ def cluster(registry: str = KRAFT, is_rolling: bool = False) -> World:
     return world
 
 
-def setup_of(argv: Sequence[str]) -> Setup:
-    return make_setup(parse(argv), argv, {}, None, Report(CapturedOutput()))
+def build_setup(argv: Sequence[str]) -> Setup:
+    return make_setup(parse(argv), argv, environ={}, ask=None, report=Report(CapturedOutput()))
 
 
-def setup_in(world: World, *words: str, broker_list: tuple[str, ...] = ()) -> Setup:
-    setup = setup_of([*CLUSTER[world.schedule.registry], *words])
+def build_setup_for(world: World, *options: str, broker_list: tuple[str, ...] = ()) -> Setup:
+    setup = build_setup([*CLUSTER_OPTIONS[world.schedule.registry], *options])
     config = replace(setup.cluster, broker_list=broker_list)
     return replace(setup, registry=world.registry, cluster=config)
 
 
-def check(world: World, *words: str, broker_list: tuple[str, ...] = ()) -> dict[str, Any]:
-    setup = setup_in(world, *words, broker_list=broker_list)
+def health_report(world: World, *options: str, broker_list: tuple[str, ...] = ()) -> dict[str, Any]:
+    setup = build_setup_for(world, *options, broker_list=broker_list)
     inspection = inspect_cluster(setup, world.report, world.clock)
     document = json.loads(
         json.dumps(health.document("", inspection, health.outcome_of(inspection)))
@@ -67,7 +73,7 @@ def check(world: World, *words: str, broker_list: tuple[str, ...] = ()) -> dict[
     return document
 
 
-def stop(world: World, node_id: int) -> None:
+def stop_broker(world: World, node_id: int) -> None:
     world.servers[node_id - 1].terminate()
     world.clock.sleep(40.0)
 
@@ -76,121 +82,160 @@ def codes(messages: Sequence[dict[str, str]]) -> list[str]:
     return [message["code"] for message in messages]
 
 
-@on_both
+@on_kraft_and_zookeeper
 def test_a_healthy_cluster_passes_without_a_login_or_the_lock(registry: str) -> None:
-    world = cluster(registry)
+    world = make_world(registry)
     world.requests.clear()
-    result = check(world, "--health")
-    assert (result["status"], result["code"], result["down"]) == (0, "healthy", [])
-    assert set(result["partitions"].values()) == {0}
-    assert result["controller"] == (5 if registry == KRAFT else 1)
-    assert result["stop"] is None and result["roll"] == {"running": False, "holder": None}
+    report = health_report(world, "--health")
+
+    assert (report["status"], report["code"], report["down"]) == (0, "healthy", [])
+    assert set(report["partitions"].values()) == {0}
+    # With KRaft, the dedicated controllers are nodes 5 to 7.
+    assert report["controller"] == (5 if registry == KRAFT else 1)
+    assert report["stop"] is None
+    assert report["roll"] == {"running": False, "holder": None}
     assert {kind for _, _, kind in world.requests} <= {"kafka", "ping", "zookeeper"}
 
 
-@on_both
+@on_kraft_and_zookeeper
 def test_down_broker_is_detected_although_it_is_not_registered(registry: str) -> None:
-    world = cluster(registry)
-    stop(world, 4)
-    result = check(world, "--health", "--broker-ids", "2")
-    assert (result["status"], result["code"], result["down"]) == (3, "cluster-not-healthy", [4])
-    assert codes(result["reasons"]) == ["broker-not-registered", "under-replicated"]
-    assert result["partitions"]["under_replicated"] == 2 and not result["stop"]["allowed"]
+    world = make_world(registry)
+    stop_broker(world, node_id=4)
+    report = health_report(world, "--health", "--broker-ids", "2")
+
+    assert (report["status"], report["code"], report["down"]) == (3, "cluster-not-healthy", [4])
+    assert codes(report["reasons"]) == ["broker-not-registered", "under-replicated"]
+    assert report["partitions"]["under_replicated"] == 2
+    assert not report["stop"]["allowed"]
 
 
 def test_broker_known_only_from_broker_list_is_reported_missing() -> None:
-    listed = tuple(f"n{node_id}:9092" for node_id in range(1, 6))
-    assert check(cluster(), "--health", broker_list=listed[:4])["healthy"]
-    (reason,) = check(cluster(), "--health", broker_list=listed)["reasons"]
-    assert reason["code"] == "brokers-missing" and reason["text"].endswith("Missing: n5:9092")
+    addresses = tuple(f"n{node_id}:9092" for node_id in range(1, 6))
+    assert health_report(make_world(), "--health", broker_list=addresses[:4])["healthy"]
+    (reason,) = health_report(make_world(), "--health", broker_list=addresses)["reasons"]
+    assert reason["code"] == "brokers-missing"
+    assert reason["text"].endswith("Missing: n5:9092")
 
 
 @pytest.mark.parametrize(
-    ("ids", "reason"),
-    [("1", ""), ("1,3", ""), ("5", ""), ("1,2", "stop-not-tolerated"), ("5,6", "not-stopped-yet")],
+    ("ids", "exit_code", "reasons"),
+    [
+        pytest.param("1", 0, [], id="one broker"),
+        pytest.param("1,3", 0, [], id="brokers without a shared partition"),
+        pytest.param("5", 0, [], id="one voter"),
+        pytest.param("1,2", 3, ["stop-not-tolerated"], id="brokers that share a partition"),
+        pytest.param("5,6", 3, ["not-stopped-yet"], id="two of three voters"),
+    ],
 )
-def test_the_gate_decides_whether_nodes_may_be_stopped_together(ids: str, reason: str) -> None:
-    result = check(cluster(), "--health", "--broker-ids", ids)
-    assert result["healthy"] and result["status"] == (3 if reason else 0)
-    assert codes(result["stop"]["reasons"]) == ([reason] if reason else [])
+def test_health_reports_whether_nodes_may_be_stopped_together(
+    ids: str, exit_code: int, reasons: list[str]
+) -> None:
+    report = health_report(make_world(), "--health", "--broker-ids", ids)
+
+    assert report["healthy"]
+    assert report["status"] == exit_code
+    assert codes(report["stop"]["reasons"]) == reasons
 
 
-@on_both
+@on_kraft_and_zookeeper
 def test_no_stop_is_allowed_while_a_roll_is_running(registry: str) -> None:
-    world = cluster(registry, is_rolling=True)
-    assert check(world, "--health")["status"] == 0
-    result = check(world, "--health", "--broker-ids", "1")
-    assert result["roll"]["running"] and "pid" in result["roll"]["holder"]
-    assert (result["status"], codes(result["stop"]["reasons"])) == (3, ["another-run"])
+    world = make_world(registry, is_rolling=True)
+    assert health_report(world, "--health")["status"] == 0
+    report = health_report(world, "--health", "--broker-ids", "1")
+    assert report["roll"]["running"]
+    assert "pid" in report["roll"]["holder"]
+    assert (report["status"], codes(report["stop"]["reasons"])) == (3, ["another-run"])
 
 
-class WithoutPlacement(Registry):
-    def placement(self, *_about: Any) -> None:
+class RegistryWithoutPlacement(Registry):
+    def placement(self, *_args: Any) -> None:
         return None
 
 
 def test_several_brokers_may_not_stop_if_the_placement_is_unknown() -> None:
-    world = cluster()
-    world.registry = WithoutPlacement(world)
-    result = check(world, "--health", "--broker-ids", "1,3")
-    assert codes(result["stop"]["reasons"]) == ["availability-unknown"]
+    world = make_world()
+    world.registry = RegistryWithoutPlacement(world)
+    report = health_report(world, "--health", "--broker-ids", "1,3")
+
+    assert codes(report["stop"]["reasons"]) == ["availability-unknown"]
 
 
 def test_an_unknown_id_is_a_usage_error() -> None:
     with pytest.raises(UsageError, match="the cluster has no node 9"):
-        check(cluster(), "--health", "--broker-ids", "9")
+        health_report(make_world(), "--health", "--broker-ids", "9")
 
 
-@on_both
-def test_the_wait_includes_a_broker_that_comes_back_and_then_a_full_streak(registry: str) -> None:
-    world = cluster(registry)
-    stop(world, 4)
-    world.clock.call_later(30.0, world.servers[3].launch)
-    began = world.clock.now()
-    result = check(world, "--wait-healthy")
-    assert result["status"] == 0 and 4 in [node["id"] for node in result["nodes"]]
-    assert 30 + 110 < world.clock.now() - began < 30 + 110 + 20
+@on_kraft_and_zookeeper
+def test_wait_healthy_requires_all_healthy_checks_after_a_broker_returns(registry: str) -> None:
+    world = make_world(registry)
+    stop_broker(world, node_id=4)
+    launch_delay_s = 30.0
+    world.clock.call_later(launch_delay_s, world.servers[3].launch)
+    started_at = world.clock.now()
+
+    report = health_report(world, "--wait-healthy")
+    assert report["status"] == 0
+    assert 4 in [node["id"] for node in report["nodes"]]
+
+    min_wait_s = launch_delay_s + HEALTHY_STREAK_S
+    assert min_wait_s < world.clock.now() - started_at < min_wait_s + 20
 
 
-@on_both
+@on_kraft_and_zookeeper
 def test_the_wait_gives_up_on_a_broker_that_stays_down_despite_the_grace(registry: str) -> None:
-    world = cluster(registry)
-    stop(world, 4)
-    rule = "--check-count", "1", "--isr-grace", "5m", "--unhealthy-time-limit", "30"
-    result = check(world, "--wait-healthy", *rule)
-    assert (result["status"], result["down"]) == (3, [4])
+    world = make_world(registry)
+    stop_broker(world, node_id=4)
+    wait_options = "--check-count", "1", "--isr-grace", "5m", "--unhealthy-time-limit", "30"
+    report = health_report(world, "--wait-healthy", *wait_options)
+
+    assert (report["status"], report["down"]) == (3, [4])
 
 
-@on_both
+@on_kraft_and_zookeeper
 def test_a_cluster_that_does_not_respond_is_unhealthy_and_is_waited_for(registry: str) -> None:
-    world = cluster(registry)
+    world = make_world(registry)
     world.registry_unreachable_until = world.clock.now() + 100.0
-    result = check(world, "--health")
-    assert (result["status"], result["nodes"]) == (3, [])
-    assert check(world, "--wait-healthy")["status"] == 0
+    report = health_report(world, "--health")
+
+    assert (report["status"], report["nodes"]) == (3, [])
+    assert health_report(world, "--wait-healthy")["status"] == 0
 
 
 def test_quiet_prints_only_problems() -> None:
-    world, lines = cluster(), CapturedOutput()
-    report = Report(lines, quiet=True)
-    report.end(run_health(setup_in(world, "--health"), False, report, world.clock))
-    assert lines.lines == []
-    stop(world, 4)
-    report.end(run_health(setup_in(world, "--health"), False, report, world.clock))
-    assert len(lines.errors) == len(lines.lines) == 3 and "broker 4 is fenced" in lines.lines[0]
+    world = make_world()
+    console = CapturedOutput()
+    report = Report(console, quiet=True)
+    report.end(
+        run_health(
+            build_setup_for(world, "--health"), as_json=False, report=report, clock=world.clock
+        )
+    )
+    assert console.lines == []
+
+    stop_broker(world, node_id=4)
+    report.end(
+        run_health(
+            build_setup_for(world, "--health"), as_json=False, report=report, clock=world.clock
+        )
+    )
+    assert len(console.errors) == len(console.lines) == 3
+    assert "broker 4 is fenced" in console.lines[0]
 
 
 def test_lock_holder_query_does_not_create_the_offsets_topic() -> None:
     with FakeKafka(FakeState(brokers=(Broker(1, "127.0.0.1"),))) as node:
         client = KafkaClient(KafkaAccess(), Clock())
-        kraft = Kraft([node.address], client, Clock(), 1.0, is_read_only=True)
+        kraft = Kraft([node.address], client, Clock(), timeout=1.0, is_read_only=True)
         kraft.addresses = {1: node.address}
-        node.state.errors = {"FindCoordinator": "GROUP_AUTHORIZATION_FAILED"}  # if it were asked
-        assert kraft.lock_holder() == "" and node.state.auto_created == []
+        # Make a FindCoordinator request fail, in case one is sent.
+        node.state.errors = {"FindCoordinator": "GROUP_AUTHORIZATION_FAILED"}
+
+        assert kraft.lock_holder() == ""
+        assert node.state.auto_created == []
 
 
 @pytest.mark.parametrize(
-    ("words", "message"),
+    ("options", "message"),
     [
         ("--health --canary 1", "--canary applies only to a restart"),
         ("--wait-healthy --before-stop x", "--before-stop applies only to a restart"),
@@ -201,79 +246,86 @@ def test_lock_holder_query_does_not_create_the_offsets_topic() -> None:
     ],
 )
 def test_options_without_effect_are_refused(
-    words: str, message: str, capsys: pytest.CaptureFixture[str]
+    options: str, message: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    with pytest.raises(SystemExit) as end:
-        parse(["-t", "main", *words.split()])
-    assert end.value.code == 2 and message in capsys.readouterr().err
+    with pytest.raises(SystemExit) as raised:
+        parse(["-t", "main", *options.split()])
+    assert raised.value.code == 2
+    assert message in capsys.readouterr().err
 
 
 def test_the_options_of_a_roll_in_the_cluster_file_are_ignored(tmp_path: Path) -> None:
     options = {name: str(tmp_path / f"{name}.prom") for name in ("report", "metrics-file")}
     options |= {"notify": "false", "task": "missing", "until": "2001-01-01T00:00:00Z"}
     options |= {"ask-sudo-password": "true", "ask-ssh-password": "true", "isr-grace": "60"}
-    described = {"broker_list": ["127.0.0.1:9092"], "rolling_restart": options}
-    (tmp_path / "main.yaml").write_text(json.dumps({"clusters": {"a": described}}))
-    cluster_file = ["-t", "main", "-c", "a", "--discovery-base-path", str(tmp_path)]
+    cluster_settings = {"broker_list": ["127.0.0.1:9092"], "rolling_restart": options}
+    (tmp_path / "main.yaml").write_text(json.dumps({"clusters": {"a": cluster_settings}}))
+    cluster_options = ["-t", "main", "-c", "a", "--discovery-base-path", str(tmp_path)]
+
     for mode, grace in (("--health", 0), ("--wait-healthy", 60)):
-        setup = setup_of([*cluster_file, mode])
-        setup.follow()
-        assert setup.availability.isr_grace == grace and not setup.settings.needs_confirmation
+        setup = build_setup([*cluster_options, mode])
+        setup.follow()  # would create the output files of a restart
+        assert setup.availability.isr_grace == grace
+        assert not setup.settings.needs_confirmation
+
     assert [path.name for path in tmp_path.iterdir()] == ["main.yaml"]
 
 
-@on_both
+@on_kraft_and_zookeeper
 def test_broker_with_a_dead_listener_is_unhealthy(registry: str) -> None:
-    world = cluster(registry)
+    world = make_world(registry)
     serving = world.registry.serving
 
-    def without_2(ids, timeout):
-        return {
-            **serving(ids, timeout),
-            **({2: ListenerStatus(False, True, "refused")} if 2 in ids else {}),
-        }
+    def serving_except_broker_2(ids, timeout):
+        statuses = dict(serving(ids, timeout))
+        if 2 in ids:
+            statuses[2] = ListenerStatus(serves=False, refused=True, reason="refused")
+        return statuses
 
-    world.registry.serving = without_2
-    result = check(world, "--health")
-    assert (result["status"], codes(result["reasons"])) == (3, ["not-serving"])
+    world.registry.serving = serving_except_broker_2
+    report = health_report(world, "--health")
+    assert (report["status"], codes(report["reasons"])) == (3, ["not-serving"])
+
     world.registry.serving = serving
-    assert check(world, "--health")["status"] == 0
+    assert health_report(world, "--health")["status"] == 0
 
 
 def test_a_loading_group_coordinator_is_not_healthy() -> None:
-    world = cluster()
-    state = world.registry.state
+    world = make_world()
+    real_state = world.registry.state
 
-    def loading(restarted=(), timeout=None):
-        return replace(state(restarted, timeout), loading=(3,) if restarted else ())
+    def state_with_loading_coordinator(restarted=(), timeout=None):
+        return replace(real_state(restarted, timeout), loading=(3,) if restarted else ())
 
-    world.registry.state = loading
-    assert codes(check(world, "--health")["reasons"]) == ["coordinator-loading"]
+    world.registry.state = state_with_loading_coordinator
+
+    assert codes(health_report(world, "--health")["reasons"]) == ["coordinator-loading"]
 
 
-def test_required_availability_that_is_unknown_forbids_a_stop() -> None:
-    world = cluster()
+def test_require_availability_forbids_a_stop_if_availability_is_unknown() -> None:
+    world = make_world()
     placement = world.registry.placement
-    world.registry.placement = lambda *about: replace(placement(*about), unknown="no ACL")
-    result = check(world, "--health", "--broker-ids", "1", "--require-availability")
-    assert codes(result["stop"]["reasons"]) == ["availability-unknown"]
+    world.registry.placement = lambda *args: replace(placement(*args), unknown="no ACL")
+    report = health_report(world, "--health", "--broker-ids", "1", "--require-availability")
+
+    assert codes(report["stop"]["reasons"]) == ["availability-unknown"]
 
 
 @dataclass(frozen=True)
-class Leaderless(BackgroundPartition):
+class LeaderlessPartition(BackgroundPartition):
     def isr(self, in_sync):
         return ()
 
 
 @dataclass(frozen=True)
-class OnFailedDisk(BackgroundPartition):
+class PartitionOnFailedDisk(BackgroundPartition):
     def as_partition(self, in_sync):
         return replace(super().as_partition(in_sync), offline_replicas=self.out_of_sync)
 
 
-def cluster_with(partitions_at, registry=KRAFT):
-    """``partitions_at`` returns more partitions, by the seconds since the cluster was made."""
-    world = cluster(registry)
+def world_with_partitions(partitions_at, registry=KRAFT):
+    """Return a cluster that also has the partitions from ``partitions_at(elapsed_s)``."""
+    world = make_world(registry)
     world.background.at = lambda at: partitions_at(at - world.created)
     return world
 
@@ -282,78 +334,121 @@ def cluster_with(partitions_at, registry=KRAFT):
 @pytest.mark.parametrize(
     ("partition", "reasons"),
     [
-        (Leaderless("orders", (1, 2, 3)), ["offline-partitions"]),
-        (BackgroundPartition("orders", (1, 2, 3), out_of_sync=(2, 3)), ["under-replicated"]),
-        (BackgroundPartition("orders", (1, 2, 3), out_of_sync=(3,)), []),
+        (LeaderlessPartition("orders", assigned=(1, 2, 3)), ["offline-partitions"]),
+        (
+            BackgroundPartition("orders", assigned=(1, 2, 3), out_of_sync=(2, 3)),
+            ["under-replicated"],
+        ),
+        (BackgroundPartition("orders", assigned=(1, 2, 3), out_of_sync=(3,)), []),
     ],
     ids=["offline", "under min ISR", "at min ISR"],
 )
 def test_an_accepted_partition_must_keep_min_isr(mode, partition, reasons):
-    rule = ["--unhealthy-time-limit", "5", "--check-count", "1"] if mode != "--health" else []
-    result = check(
-        cluster_with(lambda _at: [partition]), mode, "--accept-out-of-sync=orders", *rule
-    )
-    assert (result["status"], codes(result["reasons"])) == (3 if reasons else 0, reasons)
+    world = world_with_partitions(lambda _elapsed_s: [partition])
+    options = [mode, "--accept-out-of-sync=orders"]
+    if mode == "--wait-healthy":
+        options += ["--unhealthy-time-limit", "5", "--check-count", "1"]
+
+    report = health_report(world, *options)
+
+    assert codes(report["reasons"]) == reasons
+    assert report["status"] == (3 if reasons else 0)
 
 
 @pytest.mark.parametrize(
-    ("words", "reasons"),
-    [("1", ["stop-not-tolerated"]), ("3", []), ("1 --allow-downtime", [])],
+    ("options", "reasons", "is_called_safe"),
+    [
+        pytest.param("1", ["stop-not-tolerated"], False, id="broker with a replica"),
+        pytest.param("3", [], True, id="broker without a replica"),
+        pytest.param("1 --allow-downtime", [], False, id="downtime allowed"),
+    ],
 )
-def test_a_missing_broker_with_accepted_replicas_is_listed_and_not_discounted(words, reasons):
-    world = cluster_with(lambda _at: [BackgroundPartition("orders", (1, 2, 9))], ZOOKEEPER)
-    result = check(world, "--health", "--accept-out-of-sync=orders", "--broker-ids", *words.split())
-    assert (result["down"], codes(result["stop"]["reasons"])) == ([9], reasons)
-    assert ("may be stopped" in result["outcome"]) is (words == "3")
+def test_missing_broker_still_counts_as_down_if_its_topic_is_accepted(
+    options, reasons, is_called_safe
+):
+    partition = BackgroundPartition("orders", assigned=(1, 2, 9))  # broker 9 is not in the cluster
+    world = world_with_partitions(lambda _elapsed_s: [partition], registry=ZOOKEEPER)
+
+    report = health_report(
+        world, "--health", "--accept-out-of-sync=orders", "--broker-ids", *options.split()
+    )
+
+    assert (report["down"], codes(report["stop"]["reasons"])) == ([9], reasons)
+    assert ("may be stopped" in report["outcome"]) is is_called_safe
 
 
 @pytest.mark.parametrize(("broker_id", "is_harmless"), [("3", True), ("2", False)])
 def test_offline_replicas_are_named_and_their_broker_can_be_stopped(broker_id, is_harmless):
-    world = cluster_with(lambda _at: [OnFailedDisk("orders", (1, 2, 3), out_of_sync=(3,))])
-    result = check(world, "--health", "--broker-ids", broker_id)
-    assert result["offline_replicas"] == [{"broker": 3, "partitions": ["orders-0"]}]
-    assert (result["status"], result["stop"]["harmless"]) == (3, is_harmless)
-
-
-@pytest.mark.parametrize(("grace", "most_s"), [("60s", 125), ("0", 245)])
-def test_wait_outlasts_a_brief_isr_shrink_before_the_stop(grace, most_s):
-    world = cluster_with(
-        lambda at: [BackgroundPartition("orders", (1, 2, 3), (3,) if 108 < at < 118 else ())]
+    world = world_with_partitions(
+        lambda _elapsed_s: [PartitionOnFailedDisk("orders", assigned=(1, 2, 3), out_of_sync=(3,))]
     )
-    result = check(world, "--wait-healthy", "--isr-grace", grace, "--broker-ids", "1")
-    assert result["stop"]["allowed"] and 118 < world.clock.now() - world.created < most_s
+    report = health_report(world, "--health", "--broker-ids", broker_id)
+
+    assert report["offline_replicas"] == [{"broker": 3, "partitions": ["orders-0"]}]
+    assert (report["status"], report["stop"]["harmless"]) == (3, is_harmless)
+
+
+@pytest.mark.parametrize(("grace", "max_wait_s"), [("60s", MAX_UNDISTURBED_WAIT_S), ("0", 245)])
+def test_wait_outlasts_a_brief_isr_shrink_before_the_stop(grace, max_wait_s):
+    """The ISR shrinks during the last check. Without a grace period, the checks start over."""
+
+    def partitions_at(elapsed_s):
+        out_of_sync = (3,) if 108 < elapsed_s < 118 else ()
+        return [BackgroundPartition("orders", assigned=(1, 2, 3), out_of_sync=out_of_sync)]
+
+    world = world_with_partitions(partitions_at)
+
+    report = health_report(world, "--wait-healthy", "--isr-grace", grace, "--broker-ids", "1")
+
+    assert report["stop"]["allowed"]
+    assert 118 < world.clock.now() - world.created < max_wait_s
 
 
 def test_a_single_gc_pause_does_not_restart_the_wait():
-    world = cluster()
-    world.clock.call_later(49.9, lambda: world.servers[1].freeze(6.0))
-    assert check(world, "--wait-healthy", "--broker-ids", "1")["status"] == 0
-    assert world.clock.now() - world.created < 125
+    world = make_world()
+    # Broker 2 pauses just before the check at 50 s.
+    world.clock.call_later(49.9, lambda: world.servers[1].freeze(seconds=6.0))
+
+    assert health_report(world, "--wait-healthy", "--broker-ids", "1")["status"] == 0
+    assert world.clock.now() - world.created < MAX_UNDISTURBED_WAIT_S
 
 
-@pytest.mark.parametrize("ids", ["1,2", "5,6"])
+@pytest.mark.parametrize("ids", ["1,2", "5,6"], ids=["shared partition", "two of three voters"])
 def test_the_wait_does_not_retry_a_stop_that_can_never_be_safe(ids):
-    world = cluster()
-    assert check(world, "--wait-healthy", "--broker-ids", ids)["status"] == 3
-    assert world.clock.now() - world.created < 125
+    world = make_world()
+    assert health_report(world, "--wait-healthy", "--broker-ids", ids)["status"] == 3
+    assert world.clock.now() - world.created < MAX_UNDISTURBED_WAIT_S
 
 
 def test_the_wait_for_a_safe_stop_ends_at_the_limit():
-    world = cluster_with(lambda _at: [BackgroundPartition("orders", (1, 2, 3), out_of_sync=(3,))])
-    rule = "--unhealthy-time-limit", "50", "--check-count", "2", "--accept-out-of-sync", "orders"
-    result = check(world, "--wait-healthy", "--broker-ids", "1", *rule)
-    assert (result["status"], codes(result["stop"]["reasons"])) == (3, ["stop-not-tolerated"])
+    world = world_with_partitions(
+        lambda _elapsed_s: [BackgroundPartition("orders", assigned=(1, 2, 3), out_of_sync=(3,))]
+    )
+    wait_options = (
+        "--unhealthy-time-limit",
+        "50",
+        "--check-count",
+        "2",
+        "--accept-out-of-sync",
+        "orders",
+    )
+    report = health_report(world, "--wait-healthy", "--broker-ids", "1", *wait_options)
+
+    assert (report["status"], codes(report["stop"]["reasons"])) == (3, ["stop-not-tolerated"])
+    # The two healthy checks take 10 s, and the time limit adds 50 s.
     assert 60 <= world.clock.now() - world.created < 80
 
 
 def test_json_that_cannot_be_written_is_an_error():
-    world, stdout = cluster(), os.dup(1)
-    setup = setup_in(world, "--health")
+    world = make_world()
+    saved_stdout = os.dup(1)
+    setup = build_setup_for(world, "--health")
     try:
-        with open("/dev/full", "wb") as full:
-            os.dup2(full.fileno(), 1)
-        outcome = run_health(setup, True, world.report, world.clock)
+        with open("/dev/full", "wb") as full_disk:
+            os.dup2(full_disk.fileno(), 1)
+        outcome = run_health(setup, as_json=True, report=world.report, clock=world.clock)
     finally:
-        os.dup2(stdout, 1)
-        os.close(stdout)
+        os.dup2(saved_stdout, 1)
+        os.close(saved_stdout)
+
     assert (outcome.status, outcome.code) == (2, "report-not-written")

@@ -1,4 +1,4 @@
-"""Hints about common guesses and mistakes, and what a health check loads."""
+"""Hints for common command-line mistakes, and the libraries that a health check imports."""
 
 import shlex
 import subprocess
@@ -15,13 +15,13 @@ from kafka_rolling_restart.output.report import Report
 from tests.support.fakes.common import CapturedOutput
 from tests.support.fakes.kafka import FakeCluster
 
-CLUSTER = ["--bootstrap-server", "127.0.0.1:9092"]
+CLUSTER_OPTIONS = ["--bootstrap-server", "127.0.0.1:9092"]
 
 
 def exit_code_of(argv):
-    with pytest.raises(SystemExit) as end:
+    with pytest.raises(SystemExit) as raised:
         parse(argv)
-    return end.value.code
+    return raised.value.code
 
 
 @pytest.mark.parametrize(
@@ -36,11 +36,12 @@ def exit_code_of(argv):
     ],
 )
 def test_a_guessed_option_points_to_the_real_one(guess, hint, capsys):
-    assert exit_code_of([*CLUSTER, guess, "3"]) == 2 and hint in capsys.readouterr().err
+    assert exit_code_of([*CLUSTER_OPTIONS, guess, "3"]) == 2
+    assert hint in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
-    ("words", "hint"),
+    ("command_line", "hint"),
     [
         ("--while-stopped apt-get install -y kafka", "quote its command"),
         ("--before-stop apt-get -y install kafka", "quote its command"),
@@ -55,17 +56,18 @@ def test_a_guessed_option_points_to_the_real_one(guess, hint, capsys):
         ("--task ./patch.py", "module name, patch"),
     ],
 )
-def test_common_mistake_gets_the_right_hint(words, hint, capsys):
-    assert exit_code_of([*CLUSTER, *shlex.split(words)]) == 2 and hint in capsys.readouterr().err
+def test_common_mistake_gets_the_right_hint(command_line, hint, capsys):
+    assert exit_code_of([*CLUSTER_OPTIONS, *shlex.split(command_line)]) == 2
+    assert hint in capsys.readouterr().err
 
 
-def test_explain_knows_the_manuals_word_for_a_code(capsys):
+def test_explain_accepts_lockout_as_an_alias_of_clients_stalled(capsys):
     assert exit_code_of(["--explain", "lockout"]) == 0
     assert capsys.readouterr().out.startswith("clients-stalled: ")
 
 
 @pytest.mark.parametrize(
-    "words",
+    "command_line",
     [
         "--jolokia-user me:hunter2",
         "--prometheus-user me:hunter2",
@@ -77,14 +79,15 @@ def test_explain_knows_the_manuals_word_for_a_code(capsys):
         "--check-command mysql -phunter2",
     ],
 )
-def test_error_about_a_credential_does_not_quote_it(words, capsys):
-    assert exit_code_of([*CLUSTER, *words.split()]) == 2
+def test_error_about_a_credential_does_not_quote_it(command_line, capsys):
+    assert exit_code_of([*CLUSTER_OPTIONS, *command_line.split()]) == 2
     error = capsys.readouterr().err
-    assert words.split()[0] in error and "hunter2" not in error
+    assert command_line.split()[0] in error
+    assert "hunter2" not in error
 
 
 @pytest.mark.parametrize(
-    "words",
+    "command_line",
     [
         "--check-command mysql --batch -phunter2",
         "--check-command mysql -v -phunter2",
@@ -92,8 +95,8 @@ def test_error_about_a_credential_does_not_quote_it(words, capsys):
         "--task-args login hunter2",
     ],
 )
-def test_stray_word_after_a_command_or_credential_is_not_quoted(words, capsys):
-    assert exit_code_of([*CLUSTER, *words.split()]) == 2
+def test_stray_word_after_a_command_or_credential_is_not_quoted(command_line, capsys):
+    assert exit_code_of([*CLUSTER_OPTIONS, *command_line.split()]) == 2
     assert "hunter2" not in capsys.readouterr().err
 
 
@@ -101,20 +104,25 @@ def test_stray_word_after_a_command_or_credential_is_not_quoted(words, capsys):
 def test_error_about_an_address_does_not_quote_its_password(option):
     argv = [option, "me:hunter2@127.0.0.1:2181"]
     with pytest.raises(UsageError, match=r"not '\*\*\*@127.0.0.1:2181'"):
-        make_setup(parse(argv), argv, {}, None, Report(CapturedOutput()))
+        make_setup(parse(argv), argv, environ={}, ask=None, report=Report(CapturedOutput()))
 
 
-@pytest.mark.parametrize(("word", "waits"), [("continue", False), ("go-on", False), ("wait", True)])
-def test_during_reassignment_accepts_continue(word, waits):
-    argv = [*CLUSTER, "--during-reassignment", word]
-    setup = make_setup(parse(argv), argv, {}, None, Report(CapturedOutput()))
+@pytest.mark.parametrize(
+    ("value", "waits"), [("continue", False), ("go-on", False), ("wait", True)]
+)
+def test_during_reassignment_accepts_continue(value, waits):
+    argv = [*CLUSTER_OPTIONS, "--during-reassignment", value]
+    setup = make_setup(parse(argv), argv, environ={}, ask=None, report=Report(CapturedOutput()))
     assert setup.availability.waits_for_reassignments is waits
 
 
 @pytest.mark.parametrize("code", [0, 1, 2, 3, 4, 5, 6, 129, 130, 131, 134, 137, 139, 143])
 def test_every_exit_code_is_explained_with_the_runbook_if_a_broker_may_be_down(code, capsys):
     assert exit_code_of(["--explain", str(code)]) == 0
-    assert ("\n6. " in capsys.readouterr().out) is (code in (1, 5, 134, 137, 139))
+
+    prints_runbook = "\n6. " in capsys.readouterr().out  # step 6 of the recovery runbook
+    broker_may_be_down = code in (1, 5, 134, 137, 139)
+    assert prints_runbook is broker_may_be_down
 
 
 def test_explain_rejects_an_unknown_exit_code():
@@ -126,14 +134,14 @@ def test_mid_restart_codes_state_that_the_broker_may_be_down(code):
     assert find(code).may_be_down != "no"
 
 
-def read(tmp_path, text):
+def read_properties(tmp_path, text):
     path = tmp_path / "client.properties"
     path.write_text(text)
     return read_client_properties(str(path))
 
 
 @pytest.mark.parametrize(
-    ("text", "warnings"),
+    ("text", "warning_count"),
     [
         ("node.id=1\nlisteners=SSL://:9093\nssl.keystore.location=/k.jks\n", 1),
         ("log4j.rootLogger=INFO\n", 1),
@@ -141,19 +149,19 @@ def read(tmp_path, text):
         ("security.protocol=PLAINTEXT\n", 0),
     ],
 )
-def test_non_client_properties_file_gets_a_warning(tmp_path, text, warnings):
-    assert len(read(tmp_path, text).warnings) == warnings
+def test_non_client_properties_file_gets_a_warning(tmp_path, text, warning_count):
+    assert len(read_properties(tmp_path, text).warnings) == warning_count
 
 
 def test_a_missing_jaas_setting_is_reported_as_missing(tmp_path):
     with pytest.raises(UsageError, match="sasl.jaas.config: missing"):
-        read(tmp_path, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n")
+        read_properties(tmp_path, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n")
 
 
 def test_a_bcfks_store_is_unsupported(tmp_path):
     store = "ssl.truststore.type=BCFKS\nssl.truststore.location=/etc/hosts\n"
     with pytest.raises(UsageError) as raised:
-        read(tmp_path, f"security.protocol=SSL\n{store}")
+        read_properties(tmp_path, f"security.protocol=SSL\n{store}")
     assert raised.value.code == "command-config-unsupported"
 
 
@@ -166,5 +174,5 @@ def test_a_health_check_loads_no_library_that_it_does_not_use():
     with FakeCluster() as cluster:
         server = "{}:{}".format(*cluster.nodes[1].address)
         command = [sys.executable, "-c", program, "--bootstrap-server", server, "--health"]
-        finished = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    assert finished.stdout.splitlines()[-1] == "0 []", finished.stdout + finished.stderr
+        process = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert process.stdout.splitlines()[-1] == "0 []", process.stdout + process.stderr

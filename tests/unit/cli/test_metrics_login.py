@@ -1,4 +1,4 @@
-"""Metrics through SSH; and passwords for them follow SSH: a host gets one once it has let us in."""
+"""Metrics over SSH. A host is sent the metrics password only after a successful SSH login."""
 
 import socket
 import threading
@@ -24,63 +24,65 @@ from kafka_rolling_restart.parallel import in_parallel
 from tests.support.fakes.common import CapturedOutput
 from tests.support.fakes.sockets import listening
 
-UNKNOWN = "its host key is not known"
-ONE_PROXY = "--jmxproxy-host=127.0.0.1 --jmxproxy-prefix=jmxproxy/{host}:1"
+UNKNOWN_HOST_KEY = "its host key is not known"
+SHARED_PROXY = "--jmxproxy-host=127.0.0.1 --jmxproxy-prefix=jmxproxy/{host}:1"
 
 
-class Listening:
-    """Stands for an SSH connection whose channels lead to us: we hear one request, and hang up."""
+class RecordingTransport:
+    """A fake SSH transport. Each channel records one request and then closes."""
 
     logger: Any = None
 
     def __init__(self) -> None:
-        self.heard = b""
+        self.request = b""
         self.sock = socket.socket()
 
     def is_active(self) -> bool:
         return True
 
-    def open_channel(self, *_what: object, timeout: float) -> socket.socket:
-        ours, theirs = socket.socketpair()
-        threading.Thread(target=self._listen, args=(theirs,), daemon=True).start()
-        return ours
+    def open_channel(self, *_args: object, timeout: float) -> socket.socket:
+        client_socket, server_socket = socket.socketpair()
+        threading.Thread(target=self._listen, args=(server_socket,), daemon=True).start()
+        return client_socket
 
-    def _listen(self, end: socket.socket) -> None:
-        with end:
-            self.heard = end.recv(65536)
+    def _listen(self, connection: socket.socket) -> None:
+        with connection:
+            self.request = connection.recv(65536)
 
 
-class Closed(Listening):
-    """Opens no channel, as a host at whose port nobody listens; and like paramiko, it tells why to
-    one thread alone."""
+class RefusingTransport(RecordingTransport):
+    """A fake SSH transport to a host that refuses connections to the metrics port.
 
-    logger = SimpleNamespace(log=lambda *_words: None)
-    waiting = 0
+    Like paramiko, it reports the reason to only one of the waiting threads.
+    """
 
-    def open_channel(self, *_what: object, timeout: float) -> socket.socket:
-        self.waiting += 1
+    logger = SimpleNamespace(log=lambda *_args: None)
+    pending_opens = 0
+
+    def open_channel(self, *_args: object, timeout: float) -> socket.socket:
+        self.pending_opens += 1
         time.sleep(0.05)
-        self.waiting -= 1
-        if self.waiting:
+        self.pending_opens -= 1
+        if self.pending_opens:
             raise SSHException("Unable to open channel.")
         self.logger.log(40, "channel 1 open FAILED: Connection refused: Connect failed")
         raise ChannelException(2, "Connect failed")
 
 
 def test_concurrent_refusals_are_not_treated_as_a_broken_ssh_connection() -> None:
-    transport: Any = Closed()
+    transport: Any = RefusingTransport()
     host: Any = SimpleNamespace(connect_unless_refused=lambda: SshSession(transport, Links(), "n1"))
     tunnel = Tunnel(host)
 
     def connect() -> None:
         with pytest.raises(ConnectionRefusedError):
-            tunnel.connect(("localhost", 8778), 5)
+            tunnel.connect(("localhost", 8778), timeout=5)
 
     in_parallel(dict.fromkeys(range(4), connect))
 
 
-class Hiccup(SshHost):
-    """A host that lets us in at the second login."""
+class FlakyLoginHost(SshHost):
+    """A host on which the first SSH login fails and the second succeeds."""
 
     def __init__(self, cool_down_s: float) -> None:
         super().__init__(None, None, Clock())  # type: ignore[arg-type]
@@ -91,21 +93,26 @@ class Hiccup(SshHost):
         self.logins += 1
         if self.logins == 1:
             raise SshError("the host hung up")
-        return SshSession(Listening(), Links(), "n1")
+        return SshSession(RecordingTransport(), Links(), "n1")
 
 
-def test_failed_ssh_login_is_retried_only_after_the_cool_down() -> None:
-    for cool_down_s, second, logins in ((0.0, "", 2), (600.0, "the host hung up", 1)):
-        host = Hiccup(cool_down_s)
-        assert [host.refusal() for _ in range(3)] == ["the host hung up", second, second]
-        assert host.logins == logins
+@pytest.mark.parametrize(
+    ("cool_down_s", "later_error", "expected_logins"),
+    [(0.0, "", 2), (600.0, "the host hung up", 1)],
+)
+def test_failed_ssh_login_is_retried_only_after_the_cool_down(
+    cool_down_s: float, later_error: str, expected_logins: int
+) -> None:
+    host = FlakyLoginHost(cool_down_s)
+    assert [host.refusal() for _ in range(3)] == ["the host hung up", later_error, later_error]
+    assert host.logins == expected_logins
 
 
-class Host:
-    """A host that SSH leads to, or says why not."""
+class FakeSshHost:
+    """A host that accepts the SSH login, or rejects it with the message in ``refusal``."""
 
     def __init__(self, refusal: str = "") -> None:
-        self.transport = Listening()
+        self.transport = RecordingTransport()
         self._refusal = refusal
 
     def typed(self) -> str:
@@ -121,51 +128,65 @@ class Host:
         return SshSession(transport, Links(), "n1")
 
 
-def read(host: Any, folder: Path, words: str) -> MetricsReading:
+def read_metrics(host: Any, directory: Path, options: str) -> MetricsReading:
     """Read the metrics of a broker as a run does."""
-    argv = ["--zookeeper", "zk1", "--metrics-timeout=5", *words.split()]
-    environ = {"HOME": str(folder)} | {
+    argv = ["--zookeeper", "zk1", "--metrics-timeout=5", *options.split()]
+    environ = {"HOME": str(directory)} | {
         f"KAFKA_ROLLING_RESTART_{name}_PASSWORD": "hunter2"
         for name in ("JOLOKIA", "JMX", "JMXPROXY")
     }
-    setup = make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
+    setup = make_setup(
+        arguments.parse(argv), argv, environ=environ, ask=None, report=Report(CapturedOutput())
+    )
     brokers = {1: Broker(1, "127.0.0.1")}
     return sources_of(setup, brokers, Clock(), {1: host})[1].read()
 
 
-def test_metrics_password_is_sent_only_after_a_successful_ssh_login(tmp_path: Path) -> None:
-    heard: list[bytes] = []
+@pytest.mark.parametrize(
+    ("options", "needs_ssh_login"),
+    [
+        ("--jolokia-port=PORT", False),
+        ("--jolokia-port=PORT --jolokia-user=me", True),
+        ("--jmxproxy-port=PORT --jmx-user=me", True),
+        # The proxy is trusted, because the operator specified its host.
+        (f"--jmxproxy-port=PORT {SHARED_PROXY} --jmxproxy-user=me", False),
+        # The proxy forwards the JMX password to the broker.
+        (f"--jmxproxy-port=PORT {SHARED_PROXY} --jmx-user=me", True),
+    ],
+)
+def test_metrics_password_is_sent_only_after_a_successful_ssh_login(
+    tmp_path: Path, options: str, needs_ssh_login: bool
+) -> None:
+    requests: list[bytes] = []
 
     def serve(connection: socket.socket) -> None:
         with connection:
-            heard.append(connection.recv(65536))
+            requests.append(connection.recv(65536))
 
-    for words, is_after_ssh in {
-        "--jolokia-port=PORT": False,
-        "--jolokia-port=PORT --jolokia-user=me": True,
-        "--jmxproxy-port=PORT --jmx-user=me": True,
-        f"--jmxproxy-port=PORT {ONE_PROXY} --jmxproxy-user=me": False,  # a person named the host
-        f"--jmxproxy-port=PORT {ONE_PROXY} --jmx-user=me": True,  # it hands that on to the broker
-    }.items():
-        heard.clear()
-        with listening(serve) as port:
-            options = words.replace("PORT", str(port))
-            reading = read(Host(UNKNOWN), tmp_path, options)
-            assert bool(heard) != is_after_ssh and not reading.is_refused, words
-            assert (f"SSH login to its host failed: {UNKNOWN}" in reading.reason) == is_after_ssh
-            read(Host(), tmp_path, options)
-            assert heard, words
+    with listening(serve) as port:
+        options = options.replace("PORT", str(port))
+
+        reading = read_metrics(FakeSshHost(refusal=UNKNOWN_HOST_KEY), tmp_path, options)
+        nothing_was_sent = not requests
+        blames_ssh = f"SSH login to its host failed: {UNKNOWN_HOST_KEY}" in reading.reason
+        assert nothing_was_sent == needs_ssh_login
+        assert blames_ssh == needs_ssh_login
+        assert not reading.is_refused
+
+        read_metrics(FakeSshHost(), tmp_path, options)
+        assert requests
 
 
 def test_metrics_credentials_are_sent_through_the_ssh_tunnel(tmp_path: Path) -> None:
-    host = Host()
-    reading = read(host, tmp_path, "--metrics-over-ssh --jolokia-user=me")
-    assert b"Authorization" in host.transport.heard
+    host = FakeSshHost()
+    reading = read_metrics(host, tmp_path, "--metrics-over-ssh --jolokia-user=me")
+
+    assert b"Authorization" in host.transport.request
     assert "Try: ssh -F mine n1 'curl -i http://localhost:" in reading.advice
 
 
 def test_metrics_credentials_need_a_tunnel_if_ssh_host_is_unrelated(tmp_path: Path) -> None:
-    words = "--ssh-host=broker-{id} --jolokia-user=me"
+    options = "--ssh-host=broker-{id} --jolokia-user=me"
     with pytest.raises(UsageError, match="add --metrics-over-ssh, or use {host} in"):
-        read(Host(), tmp_path, words)
-    assert read(Host(), tmp_path, f"{words} --metrics-over-ssh").reason
+        read_metrics(FakeSshHost(), tmp_path, options)
+    assert read_metrics(FakeSshHost(), tmp_path, f"{options} --metrics-over-ssh").reason

@@ -1,16 +1,20 @@
-"""What worked in earlier versions, and nearly did not any more: command lines, files, tasks."""
+"""Command lines, cluster files and tasks that worked in earlier versions must keep working."""
 
 import textwrap
 from argparse import Namespace
 from pathlib import Path
+
+import pytest
 
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.config_files import load
 from kafka_rolling_restart.settings.secret import Secrets
 from tests.support.local.task_files import load_task_source
 
-CLUSTER = "clusters:\n  {name}:\n    broker_list: ['{server}']\nlocal_config:\n  cluster: {name}\n"
-SHARED = """
+CLUSTER_FILE = (
+    "clusters:\n  {name}:\n    broker_list: ['{server}']\nlocal_config:\n  cluster: {name}\n"
+)
+BASE_TASKS_SOURCE = """
     from abc import abstractmethod
     from kafka_rolling_restart.task import PostStopTask, PreStopTask
 
@@ -21,7 +25,7 @@ SHARED = """
         @abstractmethod
         def command(self): ...
 """
-OWN = """
+PATCH_TASK_SOURCE = """
     from shared_tasks import *
 
     class Patch(PostStopTask):
@@ -35,50 +39,64 @@ OWN = """
 
 
 def test_yml_file_is_used_only_if_no_directory_has_a_yaml_file(tmp_path: Path) -> None:
-    places = [tmp_path / "first", tmp_path / "second"]
-    for place, ending in zip(places, ("yml", "yaml"), strict=True):
-        place.mkdir()
-        (place / f"main.{ending}").write_text(CLUSTER.format(name="a", server=f"{ending}:9092"))
-    assert load("main", None, places).broker_list == ("yaml:9092",)
-    assert load("main", None, places[:1]).broker_list == ("yml:9092",)
+    search_path = [tmp_path / "first", tmp_path / "second"]
+    for directory, extension in zip(search_path, ("yml", "yaml"), strict=True):
+        directory.mkdir()
+        (directory / f"main.{extension}").write_text(
+            CLUSTER_FILE.format(name="a", server=f"{extension}:9092")
+        )
+
+    assert load("main", name=None, search_path=search_path).broker_list == ("yaml:9092",)
+    assert load("main", name=None, search_path=search_path[:1]).broker_list == ("yml:9092",)
 
 
-def test_cluster_is_found_by_its_yaml_coerced_name(tmp_path: Path) -> None:
-    for typed, read in (("1.10", "1.1"), ("010", "8"), ("1.10", "1.10")):
-        text = CLUSTER.format(name=typed, server="ssl.internal://k1:9092")  # a listener of any name
-        (tmp_path / "main.yaml").write_text(text)
-        assert load("main", read, [tmp_path]).bootstrap == (("k1", 9092),), (typed, read)
+@pytest.mark.parametrize(
+    ("name_in_file", "requested_name"), [("1.10", "1.1"), ("010", "8"), ("1.10", "1.10")]
+)
+def test_cluster_is_found_by_its_yaml_coerced_name(
+    tmp_path: Path, name_in_file: str, requested_name: str
+) -> None:
+    # The address may be prefixed with any listener name.
+    text = CLUSTER_FILE.format(name=name_in_file, server="ssl.internal://k1:9092")
+    (tmp_path / "main.yaml").write_text(text)
+    assert load("main", name=requested_name, search_path=[tmp_path]).bootstrap == (("k1", 9092),)
 
 
 def test_duplicate_excludes_and_bash_quoting_are_accepted() -> None:
     command = r"bash -c $'logger \'stop\'; service kafka stop'"
-    words = ["-t", "main", "--exclude", "7", "--exclude", "7,8", "--stop-command", command]
-    assert (parse(words).exclude, parse(words).stop_command) == ([7, 8], command)
+    argv = ["-t", "main", "--exclude", "7", "--exclude", "7,8", "--stop-command", command]
+    assert (parse(argv).exclude, parse(argv).stop_command) == ([7, 8], command)
 
 
 def test_tasks_see_their_own_variables_and_a_password_may_be_empty() -> None:
-    own = {"KAFKA_ROLLING_RESTART_TARGET": "4.1.1"}
-    environ = {**own, "KAFKA_ROLLING_RESTART_JOLOKIA_PASSWORD": ""}
-    secrets = Secrets(environ, None)
+    task_variables = {"KAFKA_ROLLING_RESTART_TARGET": "4.1.1"}
+    environ = {**task_variables, "KAFKA_ROLLING_RESTART_JOLOKIA_PASSWORD": ""}
+    secrets = Secrets(environ, ask=None)
+
     assert secrets.need("JOLOKIA_PASSWORD", "password").reveal() == ""
-    assert environ == own
+    assert environ == task_variables
 
 
-def test_a_number_may_be_written_as_yaml_allows() -> None:
-    for typed, number in (("+12", 12), ("1_000", 1000)):
-        assert parse(["-t", "main", "--check-count", typed]).check_count == number
+@pytest.mark.parametrize(("text", "number"), [("+12", 12), ("1_000", 1000)])
+def test_a_number_may_be_written_as_yaml_allows(text: str, number: int) -> None:
+    assert parse(["-t", "main", "--check-count", text]).check_count == number
 
 
 def test_unparsed_task_args_are_both_a_list_and_a_namespace(task_directory: Path) -> None:
-    task = "class T(PreStopTask):\n    def run(self, host): ..."
-    text = f"from kafka_rolling_restart.task import *\n{task}"
-    (plain,) = load_task_source(task_directory, text).pre_stop
-    assert isinstance(plain.args, Namespace) and plain.args == []
-    assert (vars(plain.args), getattr(plain.args, "to", "4")) == ({}, "4")
+    task_class = "class T(PreStopTask):\n    def run(self, host): ..."
+    text = f"from kafka_rolling_restart.task import *\n{task_class}"
+    (task,) = load_task_source(task_directory, text).pre_stop
+
+    assert isinstance(task.args, Namespace)
+    assert task.args == []
+    assert vars(task.args) == {}
+    assert getattr(task.args, "to", "4") == "4"
 
 
 def test_imported_base_tasks_are_not_run(task_directory: Path) -> None:
-    (task_directory / "shared_tasks.py").write_text(textwrap.dedent(SHARED))
-    tasks = load_task_source(task_directory, OWN)
-    assert tasks.pre_stop == [] and [type(one).__name__ for one in tasks.post_stop] == ["Patch"]
+    (task_directory / "shared_tasks.py").write_text(textwrap.dedent(BASE_TASKS_SOURCE))
+    tasks = load_task_source(task_directory, PATCH_TASK_SOURCE)
+
+    assert tasks.pre_stop == []
+    assert [type(task).__name__ for task in tasks.post_stop] == ["Patch"]
     assert tasks.post_stop[0].args.to == "latest"

@@ -1,4 +1,4 @@
-"""What counts as an answer at a terminal."""
+"""How prompts read the operator's reply from a terminal."""
 
 import os
 import subprocess
@@ -12,7 +12,7 @@ import pytest
 from kafka_rolling_restart.cli.prompts import forget_typed_ahead
 from tests.support.local.job_control import START, Shell
 
-ASKS = """
+PROMPT_SCRIPT = """
 from kafka_rolling_restart.cli.prompts import continue_prompt
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.output.items import PlainScreen
@@ -26,21 +26,22 @@ Signals(report.signal, Clock()).stop_within(report.handing_over)
 ask = continue_prompt(RunSettings("stop", "start"), report, check_s=0.02)
 print("the answer is", ask("Go on? [y/N]"))
 """
-WINDOW_IS_OVER = """
+EXPIRED_WINDOW_SCRIPT = """
 from datetime import datetime
 from kafka_rolling_restart.settings.run import Window
 window = Window(datetime.now().astimezone(), lambda: 0.0)
-""" + ASKS.replace("check_s=0.02", "window=window")
-# A signal that comes right before a read, such as Ctrl-C, is not heard while it waits.
-READS_WHAT_IS_THERE = f"""
+""" + PROMPT_SCRIPT.replace("check_s=0.02", "window=window")
+# Python delays a signal (such as Ctrl-C) that arrives just before a blocking read until the read
+# returns. The prompt must therefore read only when input is ready.
+DETECT_EARLY_READ_SCRIPT = f"""
 import select, sys
 class Stdin:
     isatty, fileno = sys.stdin.isatty, sys.stdin.fileno
     def readline(self, stdin=sys.stdin):
         return stdin.readline() if select.select([stdin], [], [], 0)[0] else "read too early"
 sys.stdin = Stdin()
-{ASKS}"""
-PASSWORD = ASKS.replace("continue_prompt", "password_prompt").replace(
+{PROMPT_SCRIPT}"""
+PASSWORD_PROMPT_SCRIPT = PROMPT_SCRIPT.replace("continue_prompt", "password_prompt").replace(
     'ask = password_prompt(RunSettings("stop", "start"), report, check_s=0.02)',
     "ask = password_prompt(report)",
 )
@@ -55,7 +56,9 @@ def test_input_typed_before_the_prompt_is_discarded(tmp_path: Path) -> None:
         os.write(keyboard, b"n\n")
         assert stdin.readline() == "n\n"
     os.close(keyboard)
-    file = tmp_path / "answers"  # which is no terminal, and is read from its beginning
+
+    # Input that is redirected from a file is kept.
+    file = tmp_path / "answers"
     file.write_text("y\n")
     with file.open(encoding="utf-8") as stdin:
         forget_typed_ahead(stdin)
@@ -64,13 +67,13 @@ def test_input_typed_before_the_prompt_is_discarded(tmp_path: Path) -> None:
 
 @pytest.fixture
 def shell() -> Iterator[Shell]:
-    found = Shell(ASKS)
-    yield found
-    found.close()
+    prompt_shell = Shell(PROMPT_SCRIPT)
+    yield prompt_shell
+    prompt_shell.close()
 
 
 def test_prompt_does_not_block_in_read_before_input_is_ready() -> None:
-    shell = Shell(READS_WHAT_IS_THERE)
+    shell = Shell(DETECT_EARLY_READ_SCRIPT)
     shell.type(f"{START}\n")
     shell.wait_for("Go on? [y/N] ")
     time.sleep(0.05)
@@ -79,11 +82,11 @@ def test_prompt_does_not_block_in_read_before_input_is_ready() -> None:
     shell.close()
 
 
-@pytest.mark.parametrize(("typed", "answer"), [("y", "True"), ("", "False"), ("x", "False")])
-def test_only_yes_confirms_the_prompt(shell: Shell, typed: str, answer: str) -> None:
+@pytest.mark.parametrize(("reply", "answer"), [("y", "True"), ("", "False"), ("x", "False")])
+def test_only_yes_confirms_the_prompt(shell: Shell, reply: str, answer: str) -> None:
     shell.type(f"{START}\n")
     shell.wait_for("Go on? [y/N] ")
-    shell.type(f"{typed}\n")
+    shell.type(f"{reply}\n")
     shell.wait_for(f"the answer is {answer}")
 
 
@@ -95,20 +98,20 @@ def test_prompt_is_visible_through_a_line_buffered_pipe(shell: Shell) -> None:
 
 
 def test_closed_terminal_is_neither_yes_nor_no() -> None:
-    """With SIGHUP ignored (nohup), only the question notices."""
+    """If SIGHUP is ignored, as under nohup, only the prompt can detect the closed terminal."""
     keyboard, terminal = os.openpty()
     with subprocess.Popen(
-        [sys.executable, "-c", ASKS], stdin=terminal, stdout=subprocess.PIPE, text=True
-    ) as run:
-        assert run.stdout is not None
+        [sys.executable, "-c", PROMPT_SCRIPT], stdin=terminal, stdout=subprocess.PIPE, text=True
+    ) as process:
+        assert process.stdout is not None
         os.close(terminal)
-        assert run.stdout.readline() == "Go on? [y/N]\n"
+        assert process.stdout.readline() == "Go on? [y/N]\n"
         os.close(keyboard)
-        assert "the answer is None" in run.stdout.read()
+        assert "the answer is None" in process.stdout.read()
 
 
 def test_prompt_gives_up_when_the_maintenance_window_ends() -> None:
-    shell = Shell(WINDOW_IS_OVER)
+    shell = Shell(EXPIRED_WINDOW_SCRIPT)
     shell.type(f"{START}\n")
     shell.wait_for("False")
     shell.close()
@@ -117,9 +120,11 @@ def test_prompt_gives_up_when_the_maintenance_window_ends() -> None:
 def test_prompt_is_shown_again_after_a_suspension(shell: Shell) -> None:
     shell.type(f"{START}\n")
     shell.wait_for("Go on? [y/N] ")
+
     shell.type(CTRL_Z)
     shell.wait_for("Stopped")
     shell.wait_for("$ ")
+
     shell.type("fg\n")
     shell.wait_for("Go on? [y/N] ")
     shell.type("y\n")
@@ -127,31 +132,36 @@ def test_prompt_is_shown_again_after_a_suspension(shell: Shell) -> None:
 
 
 def test_after_a_suspension_a_password_stays_hidden() -> None:
-    shell = Shell(PASSWORD)
+    shell = Shell(PASSWORD_PROMPT_SCRIPT)
     shell.type(f"{START}\n")
     shell.wait_for("Go on? [y/N]")
     shell.wait_until_blocked()
+
     shell.type(CTRL_Z)
     shell.wait_for("Stopped")
     shell.wait_for("$ ")
     shell.type("fg\n")
     shell.wait_for("Go on? [y/N]")
+
     shell.type("hunter2")
     time.sleep(0.1)
     shell.type("\n")
     assert "hunter2" not in shell.wait_for("the answer is")
+
     shell.close()
 
 
 def test_background_run_prompts_again_in_the_foreground(shell: Shell) -> None:
     shell.type(f"{START}\n")
     shell.wait_for("Go on? [y/N] ")
+
     shell.type(CTRL_Z)
     shell.wait_for("Stopped")
     shell.type("bg\n")
     shell.wait_for("bring this job to the foreground (fg)")
     shell.type("jobs\n")
     assert "Stopped" not in shell.wait_for("Running")
+
     shell.type("fg\n")
     shell.wait_for("Go on? [y/N] ")
     shell.type("y\n")

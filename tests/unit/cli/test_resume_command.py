@@ -1,5 +1,4 @@
-"""What a run prints is typed later: at another shell, in the next night, in the middle of another
-run."""
+"""Printed commands still work later: in another shell, on another day or during another run."""
 
 import shlex
 import subprocess
@@ -30,7 +29,9 @@ from tests.support.fakes.common import CapturedOutput
 from tests.support.samples.run import RUN
 from tests.support.worlds.single_restart import SingleRestartWorld, raising
 
-ONE = Broker(1, "n1", port=9092)
+CURRENT_METADATA_VERSION = 25
+NEW_METADATA_VERSION = 27
+BROKER_1 = Broker(1, "n1", port=9092)
 
 
 @pytest.mark.parametrize("value", ["a b", "it's\n\ttwo\\n lines", "\x1b[31m%s\\0123\r", "\u00a0"])
@@ -38,21 +39,23 @@ def test_quoted_value_is_one_line_and_survives_the_shell(value: str) -> None:
     assert quoted(value).isprintable() or value == "\u00a0"
     for shell in ("sh", "bash"):
         line = f"printf '%s|' {quoted(value)}"
-        done = subprocess.run([shell, "-c", line], capture_output=True, check=True)
-        assert done.stdout.decode() == f"{value}|"
+        process = subprocess.run([shell, "-c", line], capture_output=True, check=True)
+        assert process.stdout.decode() == f"{value}|"
 
 
 def test_multiline_start_command_is_shown_as_one_line() -> None:
-    class Shell:
+    class FakeShell:
         def typed(self, terminal: bool = False) -> str:
             return "ssh n1"
 
     start = "cd /opt/kafka\nbin/start.sh"
-    shell: Any = Shell()
-    line = Host(shell, "stop", start).start_by_hand
+    shell: Any = FakeShell()
+    line = Host(shell, stop_command="stop", start_command=start).start_by_hand
     assert "\n" not in line
-    done = subprocess.run(["sh", "-c", f'set -- {line}; printf %s "$3"'], capture_output=True)
-    assert shlex.split(done.stdout.decode())[-1] == start
+
+    # The third argument, after "ssh n1", is the remote command.
+    process = subprocess.run(["sh", "-c", f'set -- {line}; printf %s "$3"'], capture_output=True)
+    assert shlex.split(process.stdout.decode())[-1] == start
 
 
 def test_resume_command_turns_an_until_date_into_a_time_of_day(
@@ -61,11 +64,16 @@ def test_resume_command_turns_an_until_date_into_a_time_of_day(
     monkeypatch.setenv("TZ", "Europe/Berlin")
     tzset()
     try:
-        end = datetime(2026, 12, 18, 5, 0, tzinfo=timezone.utc)
-        call = Call("krr", parse(["-t", "main", "--until", "2026-12-18T06:00:00+01:00"]).typed)
-        line = resume_line(call, None, [3], Pace(window=Window(end, lambda: 0.0)))
+        window_end = datetime(2026, 12, 18, 5, 0, tzinfo=timezone.utc)
+        call = Call(
+            program="krr", typed=parse(["-t", "main", "--until", "2026-12-18T06:00:00+01:00"]).typed
+        )
+        line = resume_line(
+            call, began=None, ids=[3], pace=Pace(window=Window(end=window_end, left_s=lambda: 0.0))
+        )
         assert " --until 06:00 " in line
-        # the page and the report are read by the clock on the wall, also in such a night
+
+        # Reports show local time, even when daylight saving time begins during the run.
         run = replace(RUN, began=datetime(2026, 3, 29, 1, 30).astimezone(), now=0.0)
         assert run.wall(3600.0).isoformat() == "2026-03-29T03:30:00+02:00"
     finally:
@@ -73,25 +81,28 @@ def test_resume_command_turns_an_until_date_into_a_time_of_day(
         tzset()
 
 
+@pytest.mark.parametrize(("argv", "keeps_pythonpath"), [(["--task", "drain"], True), ([], False)])
 def test_resume_command_keeps_pythonpath_for_tasks(
     monkeypatch: pytest.MonkeyPatch,
+    argv: list[str],
+    keeps_pythonpath: bool,
 ) -> None:
     monkeypatch.setenv("PYTHONPATH", "/srv/my tasks")
-    cluster = ClusterConfig("main", "main", "", (), None)
-    for words, is_needed in ((["--task", "drain"], True), ([], False)):
-        typed = parse(["-t", "main", *words])
-        program = call_of(typed, typed, cluster).program
-        assert ("PYTHONPATH='/srv/my tasks' " in program) is is_needed
+    cluster = ClusterConfig(type="main", name="main", zookeeper="", broker_list=(), path=None)
+    options = parse(["-t", "main", *argv])
+    program = call_of(options, typed=options, cluster=cluster).program
+
+    assert ("PYTHONPATH='/srv/my tasks' " in program) is keeps_pythonpath
 
 
 def test_task_that_changes_directory_does_not_affect_relative_paths(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    away = tmp_path / "away"
-    away.mkdir()
+    other_directory = tmp_path / "away"
+    other_directory.mkdir()
     (tmp_path / "mover.py").write_text(
         "import os\nfrom kafka_rolling_restart.task import PreStopTask\n"
-        f"os.chdir({str(away)!r})\n"
+        f"os.chdir({str(other_directory)!r})\n"
         "class Move(PreStopTask):\n    def run(self, *args): pass\n"
     )
     (tmp_path / "admin.properties").write_text("security.protocol=PLAINTEXT\n")
@@ -99,88 +110,108 @@ def test_task_that_changes_directory_does_not_affect_relative_paths(
     monkeypatch.syspath_prepend(tmp_path)
     argv = ["--bootstrap-server=127.0.0.1:1", "--task=mover", "--report=r.json"]
     argv += ["--command-config=admin.properties"]
-    make_setup(parse(argv), argv, {}, None, Report(CapturedOutput())).follow()
-    assert (tmp_path / "r.json").exists() and not list(away.iterdir())
+    make_setup(parse(argv), argv, environ={}, ask=None, report=Report(CapturedOutput())).follow()
+
+    assert (tmp_path / "r.json").exists()
+    assert not list(other_directory.iterdir())
 
 
 def test_resume_command_has_the_remaining_canary_count() -> None:
-    scene = SingleRestartWorld()
-    assert scene.run().exit_code == 0  # with one broker
-    scene.roll.resume = lambda _ids, pace: str(pace.canary)
-    for canary, left in ((3, "2"), (0, "0")):
-        scene.roll.pace = Pace(canary=canary)
-        assert scene.roll.command_for([2]) == left
+    world = SingleRestartWorld()
+    assert world.run().exit_code == 0  # restarts one broker, which counts as a canary
+
+    world.roll.resume = lambda _ids, pace: str(pace.canary)
+    for canary, expected_remaining in ((3, "2"), (0, "0")):
+        world.roll.pace = Pace(canary=canary)
+        assert world.roll.command_for([2]) == expected_remaining
 
 
 def test_time_spent_waiting_for_the_operator_is_not_in_the_estimate() -> None:
-    done = Record(ONE, stopped_at=10.0, recovered_at=100.0)
-    rest = [Record(Broker(one, f"n{one}")) for one in (2, 3)]
-    progress = Progress(0, 0, records=(done, *rest), rolling_since=0.0)
-    asked = replace(progress, held=((110.0, 3710.0),))
-    assert asked.left_s(3720.0) == progress.left_s(120.0)
+    restarted_record = Record(BROKER_1, stopped_at=10.0, recovered_at=100.0)
+    pending_records = [Record(Broker(node_id, f"n{node_id}")) for node_id in (2, 3)]
+    progress = Progress(
+        now=0, began=0, records=(restarted_record, *pending_records), rolling_since=0.0
+    )
+    progress_with_one_hour_wait = replace(progress, held=((110.0, 3710.0),))
+
+    assert progress_with_one_hour_wait.left_s(now=3720.0) == progress.left_s(now=120.0)
 
 
 def test_lock_holder_is_reported_even_if_a_node_is_down() -> None:
-    """It restarts a controller, which does not serve meanwhile."""
+    """The other run is restarting a controller, so that controller does not respond."""
     world = CliWorld(Schedule(brokers=(BrokerBehaviour(),) * 3))
     registry: Any = world.registry
     registry.other_run = "ann on ops1, pid 7"
     registry.lock_problem = lambda: None
     world.servers[3].terminate()
     world.clock.sleep(60)
+
     with pytest.raises(LockHeld, match="ann on ops1, pid 7"):
         world.run_cli()
 
 
-@pytest.mark.parametrize("exporters", [False, True])
+@pytest.mark.parametrize("uses_exporters", [False, True])
 def test_leftover_stop_command_of_an_earlier_run_blocks_all_stops(
-    exporters: bool,
+    uses_exporters: bool,
 ) -> None:
-    """That one is left out, as it runs again, by the command for the rest or by hand."""
-    slow = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=None))
+    """Broker 1's stop command blocks later runs, although broker 1 is up and not in their plan."""
+    broker_with_hanging_stop = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=None))
     world = CliWorld(
-        Schedule(brokers=(slow, BrokerBehaviour(), BrokerBehaviour()), uses_exporters=exporters)
+        Schedule(
+            brokers=(broker_with_hanging_stop, BrokerBehaviour(), BrokerBehaviour()),
+            uses_exporters=uses_exporters,
+        )
     )
     assert world.run_cli().exit_code == 5
     assert "[stop-still-at-work]" in world.output
-    stops = len(world.stops)
-    for type_it in (world.run_resume_command, partial(world.run_cli, "--broker-ids", "2,3")):
+
+    stop_count = len(world.stops)
+    for run_again in (world.run_resume_command, partial(world.run_cli, "--broker-ids", "2,3")):
         with pytest.raises(Refused, match="the preflight found 1 problem"):
-            type_it()
+            run_again()
         assert "broker 1 (n1): a stop or task command from an" in world.output
-    world.machines[0].programs.clear()  # somebody ends it
-    assert len(world.stops) == stops and world.run_cli("--broker-ids", "2,3").exit_code == 0
+
+    world.machines[0].programs.clear()  # The operator kills the leftover command.
+    assert len(world.stops) == stop_count
+    assert world.run_cli("--broker-ids", "2,3").exit_code == 0
+
+
+def make_upgraded_world(upgraded_ids: list[int]) -> SingleRestartWorld:
+    """Return a KRaft cluster in which these nodes report support for a newer metadata.version."""
+    world = SingleRestartWorld(registry=KRAFT)
+    supported_versions = dict.fromkeys(upgraded_ids, NEW_METADATA_VERSION)
+    world.registry.metadata_versions = lambda: (CURRENT_METADATA_VERSION, supported_versions)
+    return world
 
 
 def test_finalise_advice_includes_the_command_config() -> None:
-    scene = SingleRestartWorld(registry=KRAFT)
-    scene.registry.metadata_versions = lambda: (25, {1: 27})
-    assert scene.run().exit_code == 0
-    scene.roll.settings = replace(scene.roll.settings, command_config="/etc/a b")
-    report_how_to_finalise(scene.roll)
-    assert "n1:9001 --command-config '/etc/a b' upgrade" in scene.console.lines[-1]
-    assert "fenced" not in scene.console.lines[-1]
+    world = make_upgraded_world(upgraded_ids=[1])
+    assert world.run().exit_code == 0
+    world.roll.settings = replace(world.roll.settings, command_config="/etc/a b")
+
+    report_how_to_finalise(world.roll)
+    assert "n1:9001 --command-config '/etc/a b' upgrade" in world.console.lines[-1]
+    assert "fenced" not in world.console.lines[-1]
 
 
 def test_finalise_advice_lists_fenced_brokers_to_upgrade_first() -> None:
-    scene = SingleRestartWorld(registry=KRAFT)
-    scene.registry.metadata_versions = lambda: (25, {1: 27})
-    assert scene.run().exit_code == 0
-    scene.registry.state = lambda: ClusterState(0, 0, fenced=frozenset({5, 4}))
-    report_how_to_finalise(scene.roll)
-    assert "Before that, upgrade and start broker 4, 5, which is fenced" in scene.console.lines[-1]
+    world = make_upgraded_world(upgraded_ids=[1])
+    assert world.run().exit_code == 0
+    world.registry.state = lambda: ClusterState(asked_at=0, answered_at=0, fenced=frozenset({5, 4}))
+
+    report_how_to_finalise(world.roll)
+    assert "Before that, upgrade and start broker 4, 5, which is fenced" in world.console.lines[-1]
 
 
 def test_finalise_advice_is_given_if_the_cluster_state_is_unreadable() -> None:
-    scene = SingleRestartWorld(registry=KRAFT)
-    scene.registry.metadata_versions = lambda: (25, {1: 27})
-    scene.registry.state = raising(RegistryUnavailable("no answer"))
-    report_how_to_finalise(scene.make_roll())
-    assert scene.ending.message.endswith("metadata.version=27`. This cannot be undone")
+    world = make_upgraded_world(upgraded_ids=[1])
+    world.registry.state = raising(RegistryUnavailable("no answer"))
+    report_how_to_finalise(world.make_roll())
+
+    assert world.ending.message.endswith("metadata.version=27`. This cannot be undone")
 
 
 def test_finalise_advice_lists_controllers_of_unknown_version() -> None:
-    scene = SingleRestartWorld(registry=KRAFT)  # its controllers are 2 to 4
-    scene.registry.metadata_versions = lambda: (25, {1: 27, 2: 27})
-    assert scene.run().exit_code == 0
-    assert "Before that, check that controller 3, 4 has also been upgraded" in scene.output
+    world = make_upgraded_world(upgraded_ids=[1, 2])  # The controllers are nodes 2, 3 and 4.
+    assert world.run().exit_code == 0
+    assert "Before that, check that controller 3, 4 has also been upgraded" in world.output

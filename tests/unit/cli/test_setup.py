@@ -1,4 +1,4 @@
-"""What the options mean together. Nothing is contacted."""
+"""Validation of option combinations, which needs no connection to a cluster."""
 
 from datetime import datetime, timedelta
 
@@ -11,32 +11,39 @@ from kafka_rolling_restart.output.report import Report
 from tests.support.fakes.common import CapturedOutput
 
 
-def warnings(*words: str) -> list[str]:
-    argv = ["--bootstrap-server", "127.0.0.1:1", *words]
-    make_setup(parse(argv), argv, {}, None, Report(writer := CapturedOutput()))
-    return writer.lines
+def setup_warnings(*options: str) -> list[str]:
+    argv = ["--bootstrap-server", "127.0.0.1:1", *options]
+    console = CapturedOutput()
+    make_setup(parse(argv), argv, environ={}, ask=None, report=Report(console))
+    return console.lines
 
 
 def test_future_until_gets_no_warning_and_past_until_is_rejected() -> None:
     in_an_hour = datetime.now().astimezone() + timedelta(hours=1)
     tomorrow = (in_an_hour + timedelta(days=1)).isoformat(timespec="seconds")
     for until in (f"{in_an_hour:%H:%M}", tomorrow, "30h"):
-        assert warnings("--no-confirm", "--until", until) == []
+        assert setup_warnings("--no-confirm", "--until", until) == []
     with pytest.raises(UsageError, match=r"--until: 2020-01-01T00:00:00\+00:00 is in the past"):
-        warnings("--until", "2020-01-01T00:00:00Z")
+        setup_warnings("--until", "2020-01-01T00:00:00Z")
 
 
 def test_metrics_without_credentials_allow_an_unrelated_ssh_host() -> None:
-    assert warnings("--ssh-host", "broker-{id}", "--metrics", "jolokia") == []
+    assert setup_warnings("--ssh-host", "broker-{id}", "--metrics", "jolokia") == []
 
 
-def test_option_without_effect_is_rejected_with_advice() -> None:
-    for option, end in (
+@pytest.mark.parametrize(
+    ("option", "expected_advice"),
+    [
         ("--listener=X", "remove it, and use that listener's addresses for the brokers"),
         ("--zookeeper-tls", "applies only to ZooKeeper, which 127.0.0.1:1 does not use: remove it"),
         ("--task-timeout=60", "has no effect without --task, --while-stopped or --reboot"),
-    ):
-        with pytest.raises(UsageError, match=f"{end}$"):
-            warnings(option)
-    for other in ("--reboot", "--while-stopped=true"):
-        assert warnings("--task-timeout=60", other) == []
+    ],
+)
+def test_option_without_effect_is_rejected_with_advice(option: str, expected_advice: str) -> None:
+    with pytest.raises(UsageError, match=f"{expected_advice}$"):
+        setup_warnings(option)
+
+
+@pytest.mark.parametrize("option", ["--reboot", "--while-stopped=true"])
+def test_task_timeout_is_accepted_with_reboot_or_while_stopped(option: str) -> None:
+    assert setup_warnings("--task-timeout=60", option) == []
