@@ -15,13 +15,13 @@ import time
 from functools import partial
 from urllib.parse import unquote
 
-from tests.bench.harness import allow_files
+from tests.bench.harness import set_open_file_limit
 
 PORT = 9090  # the same for every kind of agent
 # The response times. A real exporter was measured at 0.6 s for 1 MB, because it reads every MBean
 # regardless of which metrics are requested.
-ANSWER_S = {"jmxproxy": 0.005, "jolokia": 0.005, "prometheus": 0.6}
-SIZE = 1_000_000  # bytes
+RESPONSE_TIME_S = {"jmxproxy": 0.005, "jolokia": 0.005, "prometheus": 0.6}
+SCRAPE_BYTES = 1_000_000
 STARTED_MS = 1_700_000_000_000
 # The JVM's full Runtime MBean, padded to the size that it has with Kafka 3.9.
 RUNTIME = {"StartTime": STARTED_MS, "ClassPath": "/opt/kafka/libs/any.jar:" * 540}
@@ -42,49 +42,55 @@ def address(number: int) -> str:
 class Agent(asyncio.Protocol):
     """One connection to the agent of a broker."""
 
-    others = b""
+    unused_metrics = b""
 
     def __init__(self, kind: str, number: int, is_silent: bool) -> None:
-        self._kind, self._number, self._is_silent = kind, number, is_silent
-        self._heard = b""
+        self._kind = kind
+        self._number = number
+        self._is_silent = is_silent
+        self._buffer = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = transport
 
     def data_received(self, data: bytes) -> None:
         """Schedule a delayed response once the request is complete."""
-        self._heard += data
-        head, end, sent = self._heard.partition(b"\r\n\r\n")
+        self._buffer += data
+        head, separator, request_body = self._buffer.partition(b"\r\n\r\n")
         length = re.search(rb"\r\nContent-Length: *(\d+)", head, re.IGNORECASE)
-        if not self._is_silent and end and len(sent) == (int(length[1]) if length else 0):
-            self._heard = b""
+        content_length = int(length[1]) if length else 0
+        is_complete = separator and len(request_body) == content_length
+        if is_complete and not self._is_silent:
+            self._buffer = b""
             path = unquote(head.decode().split(" ", 2)[1])
-            asyncio.get_running_loop().call_later(ANSWER_S[self._kind], self._send, path, sent)
+            asyncio.get_running_loop().call_later(
+                RESPONSE_TIME_S[self._kind], self._send, path, request_body
+            )
 
-    def _send(self, path: str, sent: bytes) -> None:
+    def _send(self, path: str, request_body: bytes) -> None:
         if isinstance(self._transport, asyncio.WriteTransport) and not self._transport.is_closing():
-            body = self._body(path, sent)
+            body = self._body(path, request_body)
             head = f"HTTP/1.1 200 OK\r\nContent-Length: {len(body)}\r\n\r\n"
             self._transport.write(head.encode() + body)
 
-    def _body(self, path: str, sent: bytes) -> bytes:
+    def _body(self, path: str, request_body: bytes) -> bytes:
         """Return the response body, with either all metrics or only the requested ones."""
         if self._kind == "prometheus":
-            controllers = float(self._number == 1)
-            found = SERIES.format(controllers=controllers, now=time.monotonic()).encode()
-            return found if "name[]=" in path else self.others + found
+            controllers = 1.0 if self._number == 1 else 0.0
+            series = SERIES.format(controllers=controllers, now=time.monotonic()).encode()
+            return series if "name[]=" in path else self.unused_metrics + series
         if self._kind == "jmxproxy":
             return json.dumps(self._value(path)).encode()
-        answers = [
+        results = [
             {
-                "request": {name: one[name] for name in ("type", "mbean", "attribute")},
-                "value": self._value(f"{one['mbean']}/{one['attribute']}"),
+                "request": {name: request[name] for name in ("type", "mbean", "attribute")},
+                "value": self._value(f"{request['mbean']}/{request['attribute']}"),
                 "timestamp": int(time.time()),
                 "status": 200,
             }
-            for one in json.loads(sent)
+            for request in json.loads(request_body)
         ]
-        return json.dumps(answers).encode()
+        return json.dumps(results).encode()
 
     def _value(self, path: str) -> object:
         values = {
@@ -94,32 +100,35 @@ class Agent(asyncio.Protocol):
             "/Uptime": round(time.monotonic() * 1000),
             "/Name": f"{self._number}@host",
             "name=BrokerState/Value": 3,
-            "name=ActiveControllerCount/Value": int(self._number == 1),
+            "name=ActiveControllerCount/Value": 1 if self._number == 1 else 0,
         }
-        return next((value for end, value in values.items() if path.endswith(end)), 0)
+        return next((value for suffix, value in values.items() if path.endswith(suffix)), 0)
 
 
-def others() -> bytes:
+def unused_metrics() -> bytes:
     """Return 1 MB of metrics that the tool does not use."""
-    lines, size, number = ["# HELP kafka_cluster_Partition_Value Attribute exposed\n"], 0, 0
-    while size < SIZE:
-        where = f'topic="orders-{number // 24}",partition="{number % 24}"'
-        lines.append(f'kafka_cluster_Partition_Value{{name="UnderReplicated",{where},}} 0.0\n')
-        size, number = size + len(lines[-1]), number + 1
+    lines = ["# HELP kafka_cluster_Partition_Value Attribute exposed\n"]
+    size = 0
+    number = 0
+    while size < SCRAPE_BYTES:
+        labels = f'topic="orders-{number // 24}",partition="{number % 24}"'
+        lines.append(f'kafka_cluster_Partition_Value{{name="UnderReplicated",{labels},}} 0.0\n')
+        size += len(lines[-1])
+        number += 1
     return "".join(lines).encode()
 
 
-async def serve(kind: str, count: int, silent: int) -> None:
+async def serve(kind: str, count: int, silent_count: int) -> None:
     """Serve until stdin is closed."""
     loop = asyncio.get_running_loop()
     for number in range(1, count + 1):
-        play = partial(Agent, kind, number, number > count - silent)
-        await loop.create_server(play, address(number), PORT, backlog=128)
+        make_agent = partial(Agent, kind, number, is_silent=number > count - silent_count)
+        await loop.create_server(make_agent, address(number), PORT, backlog=128)
     print("READY", flush=True)
     await loop.run_in_executor(None, sys.stdin.read)
 
 
 if __name__ == "__main__":
-    allow_files(8192)
-    Agent.others = others()
+    set_open_file_limit(8192)
+    Agent.unused_metrics = unused_metrics()
     asyncio.run(serve(sys.argv[1], int(sys.argv[2]), int(sys.argv[3])))

@@ -2,7 +2,7 @@
 
     python -m tests.bench.bastion [COUNT]
 
-The jump host and the fake brokers all run on this machine.
+The jump host and the fake brokers all run on this machine. Exits 1 unless every broker responds.
 """
 
 import getpass
@@ -26,27 +26,32 @@ from tests.lab.sshd import Sshd
 from tests.support.fakes.common import no_warning
 from tests.support.fakes.kafka import FakeKafka
 
-BASTION, NET, PORT = "127.0.77.250", "127.0.77.{}", 9092
-MOST = 15  # the maximum number of listen addresses per sshd
-DEFAULTS = {"MaxStartups": "10:30:100", "MaxSessions": "10"}
+BASTION = "127.0.77.250"
+HOST_PATTERN = "127.0.77.{}"
+PORT = 9092
+MAX_LISTEN_ADDRESSES = 15  # each sshd can listen on only this many addresses
+SSHD_DEFAULTS = {"MaxStartups": "10:30:100", "MaxSessions": "10"}
 TIMEOUT_S = 30.0
 
 
-def main(count: int) -> None:
-    hosts = [NET.format(number) for number in range(1, count + 1)]
+def main(count: int) -> int:
+    hosts = [HOST_PATTERN.format(number) for number in range(1, count + 1)]
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        ssh = folder / ".ssh"
-        ssh.mkdir(mode=0o700)
-        key, keys = make_key(ssh / KEY), ""
-        for first in range(0, count, MOST):
-            own = hosts[first : first + MOST]
-            others = [f"\nListenAddress {host}:{SSH_PORT}" for host in own[1:]]
-            listen = f"{own[0]}:{SSH_PORT}{''.join(others)}"
-            keys += _start(stack, folder, own, key, {"ListenAddress": listen})
-        keys += _start(stack, folder, [BASTION], key, DEFAULTS)
-        (ssh / "known_hosts").write_text(keys)
-        config = ssh / "config"
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        ssh_directory = directory / ".ssh"
+        ssh_directory.mkdir(mode=0o700)
+        public_key = make_key(ssh_directory / KEY)
+        known_hosts = ""
+        for offset in range(0, count, MAX_LISTEN_ADDRESSES):
+            addresses = hosts[offset : offset + MAX_LISTEN_ADDRESSES]
+            extra_lines = [f"\nListenAddress {host}:{SSH_PORT}" for host in addresses[1:]]
+            listen_setting = f"{addresses[0]}:{SSH_PORT}{''.join(extra_lines)}"
+            known_hosts += _start_sshd(
+                stack, directory, addresses, public_key, {"ListenAddress": listen_setting}
+            )
+        known_hosts += _start_sshd(stack, directory, [BASTION], public_key, SSHD_DEFAULTS)
+        (ssh_directory / "known_hosts").write_text(known_hosts)
+        config = ssh_directory / "config"
         config.write_text(
             f"Host * !{BASTION}\n  ProxyJump {BASTION}:{SSH_PORT}\n"
             f"Host *\n  Port {SSH_PORT}\n  User {getpass.getuser()}\n"
@@ -54,34 +59,49 @@ def main(count: int) -> None:
         for host in hosts:
             stack.enter_context(FakeKafka(host=host, port=PORT))
         warn: Warn = no_warning
-        environ = {"HOME": str(folder), "PATH": "/usr/bin:/bin"}
+        environ = {"HOME": str(directory), "PATH": "/usr/bin:/bin"}
         factory = HostFactory(
             SshConfig(environ, SshOptions(config=config)),
-            Secrets({}, None),
+            Secrets(environ={}, ask=None),
             Passwords(),
-            ("stop", "start"),
-            ("stop", "start"),
-            warn,
+            commands=("stop", "start"),
+            controller_commands=("stop", "start"),
+            warn=warn,
         )
         client = KafkaClient(KafkaAccess(), Clock(), Tunnels(factory).connect)
-        for what in ("with all logins", "again"):
-            began = time.monotonic()
-            answers = client.serves({int(h.split(".")[3]): (h, PORT) for h in hosts}, TIMEOUT_S)
-            serving = sum(answer.serves for answer in answers.values())
-            print(f"{serving} of {count} answered in {time.monotonic() - began:.1f} s, {what}")
+        listeners = {broker_id: (host, PORT) for broker_id, host in enumerate(hosts, start=1)}
+        exit_code = 0
+        for phase in ("including the SSH logins", "over the open connections"):
+            started_at = time.monotonic()
+            statuses = client.serves(listeners, TIMEOUT_S).values()
+            elapsed_s = time.monotonic() - started_at
+            responding = [status for status in statuses if status.serves]
+            print(f"{len(responding)} of {count} brokers responded in {elapsed_s:.1f} s, {phase}")
+            if len(responding) != count:
+                reasons = sorted({status.reason for status in statuses if not status.serves})
+                print(f"  FAILED: {'; '.join(reasons[:3])}")
+                exit_code = 1
+        return exit_code
 
 
-def _start(
-    stack: ExitStack, folder: Path, hosts: list[str], key: str, settings: dict[str, str]
+def _start_sshd(
+    stack: ExitStack, directory: Path, hosts: list[str], public_key: str, settings: dict[str, str]
 ) -> str:
     """Start an sshd for these addresses; return its lines for known_hosts."""
-    own = folder / hosts[0]
-    own.mkdir()
-    sshd = Sshd(hosts[0], own, folder / "bin", folder, key, {"MaxStartups": "300", **settings})
+    sshd_directory = directory / hosts[0]
+    sshd_directory.mkdir()
+    sshd = Sshd(
+        hosts[0],
+        sshd_directory,
+        directory / "bin",
+        directory,
+        public_key,
+        {"MaxStartups": "300", **settings},
+    )
     sshd.start()
     stack.callback(sshd.stop)
     return "".join(known_hosts_line(host, sshd.host_key) for host in hosts)
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]) if sys.argv[1:] else size(100, 3))
+    sys.exit(main(int(sys.argv[1]) if sys.argv[1:] else size(full=100, tiny=3)))

@@ -45,7 +45,7 @@ class Job(NamedTuple):
 class Measurement:
     took_s: float | None  # excludes the catch-up time; None if the roll did not finish
     under_min_isr_s: float
-    was_held: bool  # by --watch-clients
+    was_held: bool  # whether --watch-clients held the roll
 
 
 MeasureAll = Callable[[Iterable[Job]], list[Measurement]]
@@ -53,19 +53,19 @@ MeasureAll = Callable[[Iterable[Job]], list[Measurement]]
 
 def measure(job: Job) -> Measurement:
     gc.set_threshold(200_000)
-    weather = replace(job.condition.load, seed=job.seed)
-    world, end = roll(
+    load = replace(job.condition.load, seed=job.seed)
+    world, result = roll(
         job.world,
         job.brokers,
-        weather,
+        load,
         isr_grace_s=job.condition.isr_grace,
         has_clients=job.has_clients,
         elects_leaders=job.has_clients,
         watch_clients=job.watch_clients,
     )
-    took_s = end.at - world.began - weather.big_brokers * weather.catch_up_s
+    took_s = result.at - world.began - load.big_brokers * load.catch_up_s
     was_held = any(f"[{STALLED}]" in line for line in world.console.errors)
-    return Measurement(took_s if end.exit_code == 0 else None, under_min_isr_s(world), was_held)
+    return Measurement(took_s if result.exit_code == 0 else None, under_min_isr_s(world), was_held)
 
 
 def limit_of(world: str, condition: Condition) -> float:
@@ -81,24 +81,25 @@ def compare_with_calm(
     measure_all: MeasureAll, name: str, brokers: int, conditions: Sequence[Condition], seeds: int
 ) -> bool:
     """Print a line for each condition. Return whether any is over its limit."""
-    calm = measure(Job(name, brokers, CALM, 1)).took_s
-    assert calm is not None
-    print(f"{name}, {brokers} brokers: a calm roll takes {calm / 60:.0f} min")
+    calm_s = measure(Job(name, brokers, CALM, seed=1)).took_s
+    assert calm_s is not None
+    print(f"{name}, {brokers} brokers: a calm roll takes {calm_s / 60:.0f} min")
     failed = False
     for condition in conditions:
         rolls = seeds if condition.is_random else 1
         jobs = [Job(name, brokers, condition, seed) for seed in range(1, rolls + 1)]
         measurements = measure_all(jobs)
         times = [measurement.took_s for measurement in measurements]
-        under = [measurement.under_min_isr_s for measurement in measurements]
-        ratios = [seconds / calm for seconds in times if seconds is not None]
+        under_min_isr_times = [measurement.under_min_isr_s for measurement in measurements]
+        ratios = [seconds / calm_s for seconds in times if seconds is not None]
         line = f"  {condition.name:48} {len(ratios):2} of {rolls} finished"
-        line += f", under min ISR {mean(under):3.0f} s (worst {max(under):3.0f} s)"
+        line += f", under min ISR {mean(under_min_isr_times):3.0f} s"
+        line += f" (worst {max(under_min_isr_times):3.0f} s)"
         if ratios:
             line += f", {mean(ratios):.2f}x, worst {max(ratios):.2f}x"
         if limit := limit_of(name, condition):
             is_over = len(ratios) < rolls or not is_within(mean(ratios), limit)
-            line += f" (limit {limit}x){'  FAILED' * is_over}"
+            line += f" (limit {limit}x){'  FAILED' if is_over else ''}"
             failed |= is_over
         print(line, flush=True)
     return failed
@@ -118,34 +119,37 @@ def compare_watch_clients(
         unwatched = measure_all(jobs)
         watched = measure_all(job._replace(watch_clients=True) for job in jobs)
         pairs = [
-            (without.took_s, with_option.took_s)
-            for without, with_option in zip(unwatched, watched, strict=True)
-            if without.took_s is not None and with_option.took_s is not None
+            (without_option.took_s, with_option.took_s)
+            for without_option, with_option in zip(unwatched, watched, strict=True)
+            if without_option.took_s is not None and with_option.took_s is not None
         ]
         ratios = [watched_s / unwatched_s for unwatched_s, watched_s in pairs]
-        held = sum(measurement.was_held for measurement in watched)
-        line = f"  {condition.name:48} {len(pairs):2} of {seeds} finished, {held} held"
+        held_count = sum(measurement.was_held for measurement in watched)
+        line = f"  {condition.name:48} {len(pairs):2} of {seeds} finished, {held_count} held"
         if pairs:
             unwatched_s, watched_s = map(mean, zip(*pairs, strict=True))
             line += f", {unwatched_s:.0f} s and {watched_s:.0f} s"
             line += f", {mean(ratios):.3f}x, worst {max(ratios):.3f}x"
         # Use the mean, because a shift of a few seconds changes which streaks a random ISR shrink
         # breaks.
-        is_over = len(pairs) < seeds or held > 0 or not is_within(mean(ratios), WATCH_CLIENTS_LIMIT)
-        print(f"{line} (limit {WATCH_CLIENTS_LIMIT}x){'  FAILED' * is_over}", flush=True)
+        is_over = (
+            len(pairs) < seeds or held_count > 0 or not is_within(mean(ratios), WATCH_CLIENTS_LIMIT)
+        )
+        line += f" (limit {WATCH_CLIENTS_LIMIT}x){'  FAILED' if is_over else ''}"
+        print(line, flush=True)
         failed |= is_over
     return failed
 
 
 def main() -> int:
     parser = argparse.ArgumentParser()
-    parser.add_argument("--brokers", type=int, nargs="+", default=size([12, 60], [3]))
-    parser.add_argument("--seeds", type=int, default=size(10, 1))
+    parser.add_argument("--brokers", type=int, nargs="+", default=size(full=[12, 60], tiny=[3]))
+    parser.add_argument("--seeds", type=int, default=size(full=10, tiny=1))
     parser.add_argument("--only", default="")
     parser.add_argument("--processes", type=int, help="default: one for each CPU")
     options = parser.parse_args()
-    busy = [condition for condition in CONDITIONS if options.only in condition.name]
-    watched = [
+    busy_conditions = [condition for condition in CONDITIONS if options.only in condition.name]
+    watch_clients_conditions = [
         condition
         for condition in (CALM, *CONDITIONS)
         if options.only in f"--watch-clients: {condition.name}"
@@ -159,13 +163,15 @@ def main() -> int:
 
         for brokers in options.brokers:
             for name in WORLDS:
-                if busy:
-                    failed |= compare_with_calm(measure_all, name, brokers, busy, options.seeds)
-                if watched:
-                    failed |= compare_watch_clients(
-                        measure_all, name, brokers, watched, options.seeds
+                if busy_conditions:
+                    failed |= compare_with_calm(
+                        measure_all, name, brokers, busy_conditions, options.seeds
                     )
-    return int(failed)
+                if watch_clients_conditions:
+                    failed |= compare_watch_clients(
+                        measure_all, name, brokers, watch_clients_conditions, options.seeds
+                    )
+    return 1 if failed else 0
 
 
 if __name__ == "__main__":

@@ -20,18 +20,26 @@ from kafka_rolling_restart.cluster.clients.watch import MIN_READ_INTERVAL_S, Bas
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinator_partition
 from tests.bench import metadata
-from tests.bench.harness import FILES, allow_files, is_within, measured, peak_mib, served, size
+from tests.bench.harness import (
+    OPEN_FILE_LIMIT,
+    is_within,
+    peak_mib,
+    run_in_fresh_process,
+    server_process,
+    set_open_file_limit,
+    size,
+)
 
 if TYPE_CHECKING:
     from tests.support.fakes.kafka import FakeState
 
-BROKERS = size(1000, 10)
-GROUPS = size(5000, 10)
+BROKERS = size(full=1000, tiny=10)
+GROUPS = size(full=5000, tiny=10)
 COORDINATORS = 50  # the default number of partitions of __consumer_offsets
-RECORDS_PER_S = 100  # on every partition
+RECORDS_PER_S = 100  # the write rate of each partition
 CHECKS = 12
 RESTARTED = (BROKERS // 2, BROKERS // 2 + 1)
-NEXT = (BROKERS // 2 + 2,)
+NEXT_BATCH = (BROKERS // 2 + 2,)
 LIMIT = 1.2
 
 
@@ -63,13 +71,13 @@ def cluster_state() -> "FakeState":
 
 
 def cpu_s(work: Callable[[], object]) -> float:
-    began = time.process_time()
+    started_at = time.process_time()
     work()
-    return time.process_time() - began
+    return time.process_time() - started_at
 
 
 def measure() -> Result:
-    allow_files(2 * FILES)  # for the connections of two runs
+    set_open_file_limit(2 * OPEN_FILE_LIMIT)  # the two streaks have separate connections
     clock = Clock()
     _, plain_watch = metadata.connect(clock)
     kraft, watch = metadata.connect(clock)
@@ -77,15 +85,15 @@ def measure() -> Result:
     for index, broker_id in enumerate(RESTARTED):  # the earlier part of the roll is not measured
         clients.read_if_due(RESTARTED[:index], [broker_id])
         clock.sleep(MIN_READ_INTERVAL_S)
-    healthy = []
+    check_results = []
 
     def check_without_option() -> None:
-        healthy.append(plain_watch.check().health is Health.HEALTHY)
+        check_results.append(plain_watch.check().health is Health.HEALTHY)
 
     def check_with_option() -> None:
         is_healthy = watch.check().health is Health.HEALTHY
-        clients.read_if_due(RESTARTED, NEXT)
-        healthy.append(is_healthy and not clients.failure and not clients.holds)
+        clients.read_if_due(RESTARTED, NEXT_BATCH)
+        check_results.append(is_healthy and not clients.failure and not clients.holds)
         # A real run renews the baseline once per streak. Renewing it in every check costs slightly
         # more, but gives the stall detection steady traffic to judge as early as possible.
         clients.renew_baseline()
@@ -96,24 +104,25 @@ def measure() -> Result:
         without_s += cpu_s(check_without_option)
         clock.sleep(max(due_at - clock.now(), 0.0))
         with_s += cpu_s(check_with_option)
-    return Result(without_s, with_s, clients.renew_baseline(), all(healthy), peak_mib())
+    return Result(without_s, with_s, clients.renew_baseline(), all(check_results), peak_mib())
 
 
 def is_within_limit() -> bool:
-    with served("tests.bench.clients", "serve"):
-        result = measured(measure)
+    with server_process("tests.bench.clients", "serve"):
+        result = run_in_fresh_process(measure)
     ratio = result.with_s / result.without_s
     baseline = result.baseline
     print(
         f"{BROKERS} brokers, {metadata.PARTITIONS} partitions, {GROUPS} groups: {CHECKS} checks "
         f"take {result.with_s:.1f} s of CPU with --watch-clients and {result.without_s:.1f} s "
-        f"without it, {ratio:.2f} times as much (limit {LIMIT:g}). Steady in the sample: "
+        f"without it, {ratio:.2f} times as much (limit {LIMIT:g}). "
+        "The sample has steady traffic for "
         f"{baseline.topics} topics and {baseline.groups} groups. All checks healthy: "
-        f"{result.is_healthy}. Memory of both together: {result.peak_mib:.0f} MiB. "
-        f"Load of the machine: {os.getloadavg()[0]:.1f}"
+        f"{result.is_healthy}. Peak memory of both streaks: {result.peak_mib:.0f} MiB. "
+        f"Load average: {os.getloadavg()[0]:.1f}"
     )
-    is_right = result.is_healthy and baseline.topics > 0 and baseline.groups > 0
-    return is_right and is_within(ratio, LIMIT)
+    is_correct = result.is_healthy and baseline.topics > 0 and baseline.groups > 0
+    return is_correct and is_within(ratio, LIMIT)
 
 
 if __name__ == "__main__":

@@ -21,13 +21,21 @@ from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.settings.access import MetricsAccess
 from tests.bench.agents import PORT, address
-from tests.bench.harness import FILES, allow_files, is_within, measured, peak_mib, served, size
+from tests.bench.harness import (
+    OPEN_FILE_LIMIT,
+    is_within,
+    peak_mib,
+    run_in_fresh_process,
+    server_process,
+    set_open_file_limit,
+    size,
+)
 from tests.support.fakes.common import NoClusterState
 
-BROKERS, SILENT = size((1000, 10), (10, 1))
-TIMEOUT_S = size(30.0, 8.0)  # the default of --metrics-timeout
-CHECKS = size(5, 1)
-LOADED = ("main", "hosts.ssh.client", "registry.zookeeper", "output.terminal.screen")
+BROKERS, UNRESPONSIVE = size(full=(1000, 10), tiny=(10, 1))
+TIMEOUT_S = size(full=30.0, tiny=8.0)  # the default of --metrics-timeout
+CHECKS = size(full=5, tiny=1)
+IMPORTED_MODULES = ("main", "hosts.ssh.client", "registry.zookeeper", "output.terminal.screen")
 # For each source: its class, its URL path, the time limit (s) of a check, and the memory limit
 # (MiB).
 SOURCES = {
@@ -50,28 +58,32 @@ def measure(source: str, checks: int, count: int = BROKERS) -> dict[str, Any]:
     The first reading of a Prometheus exporter fetches all metrics. To measure that case, the
     Prometheus sources are recreated for every check.
     """
-    allow_files(FILES)
-    for name in (*LOADED, f"metrics.{source}"):
+    set_open_file_limit(OPEN_FILE_LIMIT)
+    for name in (*IMPORTED_MODULES, f"metrics.{source}"):
         importlib.import_module(f"kafka_rolling_restart.{name}")
     importlib.import_module("rich.live")
-    name, path, _, _ = SOURCES[source]
+    class_name, path, _, _ = SOURCES[source]
     module = importlib.import_module(f"kafka_rolling_restart.metrics.{source}")
-    clock, access = Clock(), MetricsAccess(PORT, path, TIMEOUT_S)
+    clock = Clock()
+    access = MetricsAccess(port=PORT, prefix=path, timeout=TIMEOUT_S)
     brokers = {number: Broker(number, address(number)) for number in range(1, count + 1)}
-    seconds: list[float] = []
-    work: list[float] = []
+    wall_times: list[float] = []
+    cpu_times: list[float] = []
     for _ in range(checks):
-        if not seconds or source == "prometheus":
-            make = getattr(module, name)
-            sources = {one.id: make(one.host, access, clock) for one in brokers.values()}
+        if not wall_times or source == "prometheus":
+            source_class = getattr(module, class_name)
+            sources = {
+                broker.id: source_class(broker.host, access, clock) for broker in brokers.values()
+            }
             watch = ClusterWatch(brokers, Registry(), sources, clock, TIMEOUT_S)
-        began, worked = time.monotonic(), time.process_time()
+        started_at = time.monotonic()
+        cpu_at_start = time.process_time()
         verdict = watch.check()
-        seconds.append(time.monotonic() - began)
-        work.append(time.process_time() - worked)
+        wall_times.append(time.monotonic() - started_at)
+        cpu_times.append(time.process_time() - cpu_at_start)
     return {
-        "seconds": sorted(seconds)[checks // 2],
-        "work": sorted(work)[checks // 2],
+        "seconds": sorted(wall_times)[checks // 2],
+        "cpu_s": sorted(cpu_times)[checks // 2],
         "health": verdict.health.value,
         "reasons": len(verdict.reasons),
         "why": verdict.why,
@@ -79,27 +91,29 @@ def measure(source: str, checks: int, count: int = BROKERS) -> dict[str, Any]:
     }
 
 
-def is_within_limits(source: str, silent: int = 0) -> bool:
+def is_within_limits(source: str, unresponsive: int = 0) -> bool:
     _, _, limit_s, limit_mib = SOURCES[source]
-    limit_s = TIMEOUT_S + 1 if silent else limit_s
-    with served("tests.bench.agents", source, BROKERS, silent):
-        found = measured(measure, source, 1 if silent else CHECKS)
+    limit_s = TIMEOUT_S + 1 if unresponsive else limit_s
+    with server_process("tests.bench.agents", source, BROKERS, unresponsive):
+        result = run_in_fresh_process(measure, source, 1 if unresponsive else CHECKS)
     print(
-        f"{source}, {BROKERS} brokers, {silent} of them silent: a check takes "
-        f"{found['seconds']:.1f} s (limit {limit_s:g} s), and "
-        f"{found['mib']:.0f} MiB (limit {limit_mib} MiB); load of the machine: "
-        f"{os.getloadavg()[0]:.1f}\n  it found: {found['health']}. {found['why'][:150]}"
+        f"{source}, {BROKERS} brokers, {unresponsive} unresponsive: a check takes "
+        f"{result['seconds']:.1f} s (limit {limit_s:g} s), and "
+        f"{result['mib']:.0f} MiB (limit {limit_mib} MiB); load average: "
+        f"{os.getloadavg()[0]:.1f}\n  verdict: {result['health']}. {result['why'][:150]}"
     )
-    health = Health.UNHEALTHY if silent else Health.HEALTHY
-    is_right = found["health"] == health.value and found["reasons"] == silent
-    return is_right and is_within(found["seconds"], limit_s) and is_within(found["mib"], limit_mib)
+    expected_health = Health.UNHEALTHY if unresponsive else Health.HEALTHY
+    is_correct = result["health"] == expected_health.value and result["reasons"] == unresponsive
+    return (
+        is_correct and is_within(result["seconds"], limit_s) and is_within(result["mib"], limit_mib)
+    )
 
 
 def main(arguments: Sequence[str]) -> int:
-    chosen = arguments or list(SOURCES)
-    passed = [is_within_limits(one) for one in chosen]
-    if "jmxproxy" in chosen:
-        passed.append(is_within_limits("jmxproxy", SILENT))
+    sources = arguments or list(SOURCES)
+    passed = [is_within_limits(source) for source in sources]
+    if "jmxproxy" in sources:
+        passed.append(is_within_limits("jmxproxy", UNRESPONSIVE))
     return 0 if all(passed) else 1
 
 

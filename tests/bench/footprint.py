@@ -12,10 +12,10 @@ import time
 
 from tests.bench.harness import is_within, size
 
-RUNS = size(9, 1)
+RUNS = size(full=9, tiny=1)
 HELP_LIMIT_S = 0.25
 MEMORY_LIMIT_MIB = 80
-EVERYTHING = (
+IMPORT_ALL_SCRIPT = (
     "from kafka_rolling_restart import main; from kafka_rolling_restart.metrics import jmxproxy;"
     "from kafka_rolling_restart.hosts.ssh import client; from kafka_rolling_restart.registry "
     "import zookeeper, kraft; from kafka_rolling_restart.registry.kafka import client as kafka;"
@@ -28,31 +28,32 @@ def help_seconds() -> float:
     """Return the median time (s) that --help takes."""
     times = []
     for _ in range(RUNS):
-        began = time.perf_counter()
+        started_at = time.perf_counter()
         subprocess.run(
             [sys.executable, "-m", "kafka_rolling_restart", "--help"],
             check=True,
             stdout=subprocess.DEVNULL,
         )
-        times.append(time.perf_counter() - began)
+        times.append(time.perf_counter() - started_at)
     return statistics.median(times)
 
 
 def loaded_mib() -> float:
     """Return the peak resident memory (MiB) of a process that imports all modules and libraries."""
-    said = subprocess.run(
-        [sys.executable, "-c", EVERYTHING], check=True, capture_output=True, text=True
+    peak_kib = subprocess.run(
+        [sys.executable, "-c", IMPORT_ALL_SCRIPT], check=True, capture_output=True, text=True
     ).stdout
-    return int(said) / 1024
+    return int(peak_kib) / 1024
 
 
 def main() -> int:
-    seconds, mib = help_seconds(), loaded_mib()
+    seconds = help_seconds()
+    mib = loaded_mib()
     print(f"--help: {seconds:.3f} s (median of {RUNS}; limit {HELP_LIMIT_S} s)")
     print(
         f"all modules and libraries loaded: {mib:.1f} MiB resident (limit {MEMORY_LIMIT_MIB} MiB)"
     )
-    return int(not (is_within(seconds, HELP_LIMIT_S) and is_within(mib, MEMORY_LIMIT_MIB)))
+    return 0 if is_within(seconds, HELP_LIMIT_S) and is_within(mib, MEMORY_LIMIT_MIB) else 1
 
 
 if __name__ == "__main__":

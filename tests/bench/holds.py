@@ -17,9 +17,10 @@ from tests.simulation.busy import BROKER, WORLDS
 from tests.simulation.schedule import BackgroundLoad
 from tests.simulation.world import World
 
-SEEDS, BROKERS = size((60, 12), (1, 4))
+SEEDS, BROKERS = size(full=(60, 12), tiny=(1, 4))
 MAX_HELD_SHARE = 1 / 20
-STEADY_INTERVALS, INTERVAL_S = 10, 10
+STEADY_INTERVALS = 10
+INTERVAL_S = 10
 
 
 def make_world(seed, brokers, **changes):
@@ -49,48 +50,61 @@ def waiting_at_second_stop(seed, brokers):
     world = make_world(
         seed, brokers, locked_out=range(1, brokers + 1), unhealthy_time_limit_s=60.0, plan_size=2
     )
-    ends = {log: deque(maxlen=STEADY_INTERVALS + 1) for log in world.clients.logs.values()}
-    waiting = [0]
+    end_offsets = {log: deque(maxlen=STEADY_INTERVALS + 1) for log in world.clients.logs.values()}
+    waiting_records = 0
 
     def is_steady(log):
-        return all(earlier < later for earlier, later in pairwise(ends[log]))
+        return all(earlier < later for earlier, later in pairwise(end_offsets[log]))
 
     def observe(second):
+        nonlocal waiting_records
         if not world.stops and second % INTERVAL_S == 0:
-            for log, offsets in ends.items():
+            for log, offsets in end_offsets.items():
                 offsets.append(log.end)
         elif len(world.stops) == 1:
-            waiting[0] = sum(log.waiting for log in ends if log.leader == 1 and is_steady(log))
+            waiting_records = sum(
+                log.waiting for log in end_offsets if log.leader == 1 and is_steady(log)
+            )
 
     world.clients.add_producer(SimpleNamespace(work=observe))
-    end = world.run()
-    return None if end.exit_code == 4 and len(world.stops) == 1 else waiting[0]
+    result = world.run()
+    return None if result.exit_code == 4 and len(world.stops) == 1 else waiting_records
 
 
-def count(world, code):
+def count_messages(world, code):
     return sum(f"[{code}]" in line for line in world.console.errors)
 
 
 def main(seeds=SEEDS, brokers=BROKERS):
-    held, ended, missed, idle = [], [], [], []
+    held_seeds = []
+    aborted_seeds = []
+    missed_lockouts = []
+    harmless_lockouts = []
     warnings = 0
     for seed in range(1, seeds + 1):
-        world, end = roll(seed, brokers)
-        warnings += count(world, "client-traffic")
-        if count(world, "clients-stalled"):
-            held.append(seed)
-        if end.exit_code != 0:
-            ended.append(seed)
-        waiting = waiting_at_second_stop(seed, brokers)
-        if waiting is not None:
-            (missed if waiting else idle).append((seed, waiting))
+        world, result = roll(seed, brokers)
+        warnings += count_messages(world, "client-traffic")
+        if count_messages(world, "clients-stalled"):
+            held_seeds.append(seed)
+        if result.exit_code != 0:
+            aborted_seeds.append(seed)
+        waiting_records = waiting_at_second_stop(seed, brokers)
+        if waiting_records == 0:
+            harmless_lockouts.append((seed, waiting_records))
+        elif waiting_records is not None:
+            missed_lockouts.append((seed, waiting_records))
+
+    caught_count = seeds - len(missed_lockouts) - len(harmless_lockouts)
     print(
-        f"{seeds} good rolls of {brokers} brokers: {len(held)} held {held}, {len(ended)} ended "
-        f"early {ended}, {warnings / seeds:.2f} warnings per roll\n"
-        f"{seeds} total lockouts: {seeds - len(missed) - len(idle)} stopped at the first broker, "
-        f"{len(idle)} blocked no steady writes there, {len(missed)} were missed {missed}"
+        f"{seeds} good rolls of {brokers} brokers: {len(held_seeds)} held (seeds {held_seeds}), "
+        f"{len(aborted_seeds)} aborted (seeds {aborted_seeds}), "
+        f"{warnings / seeds:.2f} warnings per roll\n"
+        f"{seeds} total lockouts: {caught_count} stopped the roll at the first broker, "
+        f"{len(harmless_lockouts)} blocked no steady writes there, "
+        f"{len(missed_lockouts)} were missed (seeds and waiting records: {missed_lockouts})"
     )
-    return int(len(held) > MAX_HELD_SHARE * seeds or bool(ended or missed))
+    is_held_too_often = len(held_seeds) > MAX_HELD_SHARE * seeds
+    return 1 if is_held_too_often or aborted_seeds or missed_lockouts else 0
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ import time
 from kafka_rolling_restart.text import masked
 from tests.bench.harness import is_within, size
 
-LENGTH = size(10_000, 100)
+LENGTH = size(full=10_000, tiny=100)
 GROWTH = 8
 LIMIT = 20.0
 FRAGMENTS = """
@@ -21,13 +21,13 @@ password=\\"|password=,|password=\\|user_|-u \\ |a_key|`|token: >|auth://|auth:S
 
 
 def cpu_seconds(fragment, length):
-    """Return the best of three times."""
+    """Return the CPU time of the fastest of three attempts to mask the text."""
     text = "curl mysql " + fragment * (length // len(fragment)) + " " * length + fragment
     times = []
     for _ in range(3):
-        began = time.process_time()
+        started_at = time.process_time()
         masked(text)
-        times.append(time.process_time() - began)
+        times.append(time.process_time() - started_at)
     return min(times)
 
 
@@ -36,12 +36,12 @@ def main():
         fragment: cpu_seconds(fragment, GROWTH * LENGTH) / cpu_seconds(fragment, LENGTH)
         for fragment in FRAGMENTS.strip("\n").replace("\n", "|").split("|")
     }
-    worst = max(ratios, key=ratios.get)
+    worst_fragment = max(ratios, key=ratios.get)
     print(
-        f"a text of {GROWTH} times the length takes at most {ratios[worst]:.1f} times as long "
-        f"(limit {LIMIT:g}), for the fragment {worst!r}"
+        f"masking {GROWTH} times as much text takes at most {ratios[worst_fragment]:.1f} times "
+        f"as long (limit {LIMIT:g}); the worst fragment is {worst_fragment!r}"
     )
-    return int(not is_within(ratios[worst], LIMIT))
+    return 0 if is_within(ratios[worst_fragment], LIMIT) else 1
 
 
 if __name__ == "__main__":

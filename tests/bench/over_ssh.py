@@ -29,27 +29,35 @@ from kafka_rolling_restart.settings.secret import Passwords, Secrets
 from tests.bench.agents import PORT
 from tests.bench.agents import address as proxy_address
 from tests.bench.fleet import SOURCES, Registry
-from tests.bench.harness import FILES, allow_files, is_within, peak_mib, served, size
+from tests.bench.harness import (
+    OPEN_FILE_LIMIT,
+    is_within,
+    peak_mib,
+    server_process,
+    set_open_file_limit,
+    size,
+)
 from tests.lab.ssh_files import SshFolder
 from tests.lab.ssh_harness import print_warning
 from tests.lab.sshd import Sshd
 from tests.lab.subnet import claim_subnet
 
-BROKERS = size(1000, 3)
+BROKERS = size(full=1000, tiny=3)
 TIMEOUT_S = 120.0  # the logins are part of the first reading
 READINGS = 5
-REST_S = size(5.0, 0.5)
+IDLE_S = size(full=5.0, tiny=0.5)
 LIMIT_S = 30.0
 
 
-def watch_over(home: Path, address: str, count: int, warn: Warn) -> ClusterWatch:
+def make_watch(home: Path, address: str, count: int, warn: Warn) -> ClusterWatch:
     """Return a `ClusterWatch` for ``count`` brokers, each with its own SSH connection."""
     target = SshConfig({"HOME": str(home)}).host(address)
-    credentials = Credentials(Secrets({}, None), Passwords())
+    credentials = Credentials(Secrets(environ={}, ask=None), Passwords())
     credentials.open([target])
-    host = SshHost(target, Access(credentials, "/bin/sh", warn), Clock())
-    clock, path = Clock(), SOURCES["jmxproxy"][1]
-    access = MetricsAccess(PORT, path, TIMEOUT_S, over_ssh=True)
+    host = SshHost(target, Access(credentials, shell="/bin/sh", warn=warn), Clock())
+    clock = Clock()
+    path = SOURCES["jmxproxy"][1]
+    access = MetricsAccess(port=PORT, prefix=path, timeout=TIMEOUT_S, over_ssh=True)
     brokers = {number: Broker(number, address) for number in range(1, count + 1)}
     sources = {
         number: JmxProxy(
@@ -60,38 +68,44 @@ def watch_over(home: Path, address: str, count: int, warn: Warn) -> ClusterWatch
     return ClusterWatch(brokers, Registry(), sources, clock, TIMEOUT_S)
 
 
-def read(watch: ClusterWatch) -> tuple[float, float]:
+def time_reading(watch: ClusterWatch) -> tuple[float, float]:
     """Read the metrics of all brokers. Return the wall-clock time and the CPU time (s)."""
-    began, worked = time.monotonic(), time.process_time()
-    reasons = {one.reason for one in watch.metrics.read_all().values() if one.metrics is None}
+    started_at = time.monotonic()
+    cpu_at_start = time.process_time()
+    reasons = {
+        reading.reason for reading in watch.metrics.read_all().values() if reading.metrics is None
+    }
     if reasons:
-        raise RuntimeError(f"not all were read: {sorted(map(str, reasons))[:3]}")
-    return time.monotonic() - began, time.process_time() - worked
+        raise RuntimeError(
+            f"some brokers' metrics could not be read: {sorted(map(str, reasons))[:3]}"
+        )
+    return time.monotonic() - started_at, time.process_time() - cpu_at_start
 
 
-def tell(watch: ClusterWatch, count: int) -> bool:
+def measure_and_print(watch: ClusterWatch, count: int) -> bool:
     """Print the figures; return whether a reading is within its limit."""
-    first, work = read(watch)
-    print(f"{count} brokers over SSH: {first:.1f} s with all logins; our work {work:.1f} s")
-    readings = sorted(read(watch) for _ in range(READINGS))
-    median, work = readings[READINGS // 2]
+    first_s, cpu_s = time_reading(watch)
+    print(f"{count} brokers over SSH: {first_s:.1f} s including the logins ({cpu_s:.1f} s of CPU)")
+    readings = sorted(time_reading(watch) for _ in range(READINGS))
+    median_s, cpu_s = readings[READINGS // 2]
+    all_times = ", ".join(f"{seconds:.1f}" for seconds, _ in readings)
     print(
-        f"  then {median:.1f} s, the median of {', '.join(f'{one:.1f}' for one, _ in readings)} s "
-        f"(limit {LIMIT_S:g} s); our work {work:.1f} s"
+        f"  later readings take {median_s:.1f} s (median of {all_times} s; limit {LIMIT_S:g} s) "
+        f"and {cpu_s:.1f} s of CPU"
     )
-    worked = time.process_time()
-    time.sleep(REST_S)
-    share = (time.process_time() - worked) / REST_S
+    cpu_at_start = time.process_time()
+    time.sleep(IDLE_S)
+    cpu_share = (time.process_time() - cpu_at_start) / IDLE_S
     print(
-        f"  between two readings, the connections that are kept take {share:.0%} of a processor\n"
-        f"  memory: {peak_mib():.0f} MiB; load of the machine: {os.getloadavg()[0]:.1f}"
+        f"  between readings, the idle connections use {cpu_share:.0%} of one CPU\n"
+        f"  memory: {peak_mib():.0f} MiB; load average: {os.getloadavg()[0]:.1f}"
     )
-    return is_within(median, LIMIT_S)
+    return is_within(median_s, LIMIT_S)
 
 
 def main(count: int) -> int:
     logging.getLogger("paramiko").setLevel(logging.CRITICAL)  # paramiko logs errors when sshd exits
-    allow_files(FILES)
+    set_open_file_limit(OPEN_FILE_LIMIT)
     subnet = claim_subnet()
     address = subnet.address(1)
     with tempfile.TemporaryDirectory() as name:
@@ -101,8 +115,12 @@ def main(count: int) -> int:
         sshd = Sshd(address, home, home, home, ssh.public_key, {"MaxStartups": str(BROKERS)})
         ssh.write(subnet.pattern, {address: sshd.host_key})
         try:
-            with served("tests.bench.agents", "jmxproxy", 1, 0), sshd.localhost(proxy_address(1)):
-                return 0 if tell(watch_over(home, address, count, print_warning), count) else 1
+            with (
+                server_process("tests.bench.agents", "jmxproxy", 1, 0),
+                sshd.localhost(proxy_address(1)),
+            ):
+                watch = make_watch(home, address, count, print_warning)
+                return 0 if measure_and_print(watch, count) else 1
         finally:
             sshd.stop()
             subnet.release()

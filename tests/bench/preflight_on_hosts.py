@@ -16,8 +16,8 @@ from tests.bench.harness import is_within
 from tests.lab.kraft import KraftLab
 from tests.support.samples.certificates import as_pkcs12
 
-HERE = str(Path(__file__).parents[2])
-TRUST_STORE = Path(HERE, "tests/support/samples/stores/trust.p12")
+THIS_CHECKOUT = str(Path(__file__).parents[2])
+TRUST_STORE = Path(THIS_CHECKOUT, "tests/support/samples/stores/trust.p12")
 PASSWORD = "hunter2"  # the password of `TRUST_STORE`
 
 
@@ -27,16 +27,16 @@ def hosts_cpu_s(lab):
     ticks = 0
     for host in lab.hosts:
         fields = Path(f"/proc/{host.sshd.pid}/stat").read_text().rpartition(")")[2].split()
-        ticks += int(fields[13]) + int(fields[14])
+        ticks += int(fields[13]) + int(fields[14])  # the user and system time of reaped children
     return ticks / os.sysconf("SC_CLK_TCK")
 
 
 def measure(lab, checkout):
-    before = hosts_cpu_s(lab)
-    finished = lab.run("-t", "lab", "--dry-run", cwd=lab.home, env={"PYTHONPATH": checkout})
-    if finished.exit_code != 0 or "earliest certificate expiry" not in finished.output:
-        raise RuntimeError(f"{checkout}: {finished.output}")
-    return (hosts_cpu_s(lab) - before) / len(lab.hosts)
+    cpu_before_s = hosts_cpu_s(lab)
+    result = lab.run("-t", "lab", "--dry-run", cwd=lab.home, env={"PYTHONPATH": checkout})
+    if result.exit_code != 0 or "earliest certificate expiry" not in result.output:
+        raise RuntimeError(f"{checkout}: {result.output}")
+    return (hosts_cpu_s(lab) - cpu_before_s) / len(lab.hosts)
 
 
 def use_pkcs12(lab):
@@ -49,7 +49,7 @@ def use_pkcs12(lab):
                 file.write(f"ssl.{name}.password={PASSWORD}\n")
 
 
-def main(other, turns="5"):
+def main(other_checkout, turns="5"):
     ratios = []
     with KraftLab(controllers=1) as lab:
         for host in lab.hosts:
@@ -57,14 +57,21 @@ def main(other, turns="5"):
         for stores in ("PEM, unchanged", "PKCS12, just replaced"):
             if stores.startswith("PKCS12"):
                 use_pkcs12(lab)
-            seconds = {other: [], HERE: []}
+            seconds = {other_checkout: [], THIS_CHECKOUT: []}
             for turn in range(int(turns)):
-                for checkout in list(seconds)[:: -1 if turn % 2 else 1]:
+                checkouts = list(seconds)
+                if turn % 2:  # alternate which checkout goes first
+                    checkouts.reverse()
+                for checkout in checkouts:
                     seconds[checkout].append(measure(lab, checkout))
-            old, new = median(seconds[other]), median(seconds[HERE])
-            ratios.append(new / old)
-            print(f"{stores}: {new:.2f} s per host instead of {old:.2f} s, {new / old:.2f} times")
-    return int(not is_within(max(ratios), 1.0))
+            other_s = median(seconds[other_checkout])
+            this_s = median(seconds[THIS_CHECKOUT])
+            ratios.append(this_s / other_s)
+            print(
+                f"{stores}: {this_s:.2f} s of CPU per host, {ratios[-1]:.2f} times "
+                f"the other checkout's {other_s:.2f} s"
+            )
+    return 0 if is_within(max(ratios), limit=1.0) else 1
 
 
 if __name__ == "__main__":

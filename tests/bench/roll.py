@@ -16,12 +16,16 @@ import sys
 from tests.bench.harness import is_within, size
 from tests.lab.lab import CLUSTER_TYPE, Lab
 
-BROKERS, RACKS = size(9, 3), 3
-INTERVAL_S, COUNT = 1.0, 3
-WINDOW_S = (COUNT - 1) * INTERVAL_S
-CHECKS = ("--check-interval", f"{INTERVAL_S:g}", "--check-count", str(COUNT))
-START_S = size(28.2, 0.0)  # the delay before a start launches the JVM, which then needs 1.8 s
-LIMIT, LIMIT_TOGETHER = 1.15, 1.2
+BROKERS = size(full=9, tiny=3)
+RACKS = 3
+INTERVAL_S = 1.0
+CHECK_COUNT = 3
+STREAK_S = (CHECK_COUNT - 1) * INTERVAL_S
+CHECK_OPTIONS = ("--check-interval", f"{INTERVAL_S:g}", "--check-count", str(CHECK_COUNT))
+# The delay before a start command launches the JVM, which then needs another 1.8 s.
+START_S = size(full=28.2, tiny=0.0)
+LIMIT = 1.15
+BATCH_LIMIT = 1.2
 
 
 def roll(lab: Lab, *arguments: str) -> tuple[float, float]:
@@ -29,33 +33,35 @@ def roll(lab: Lab, *arguments: str) -> tuple[float, float]:
     lab.reset()
     for host in lab.hosts:
         host.service.start_takes = START_S
-    options = ("--cluster-type", CLUSTER_TYPE, "--no-confirm", *CHECKS, *arguments)
-    finished = lab.run(*options, timeout=3600)
-    if finished.exit_code:
-        raise RuntimeError(finished.output)
-    downs = lab.observer.downs()
-    lengths = [down.until - down.since for down in downs if down.until]
-    unavoidable = sum(lengths) + (len(lengths) + 1) * WINDOW_S
+    options = ("--cluster-type", CLUSTER_TYPE, "--no-confirm", *CHECK_OPTIONS, *arguments)
+    result = lab.run(*options, timeout=3600)
+    if result.exit_code:
+        raise RuntimeError(result.output)
+    outages = lab.observer.downs()
+    downtimes = [outage.until - outage.since for outage in outages if outage.until]
+    unavoidable_s = sum(downtimes) + (len(downtimes) + 1) * STREAK_S
     print(
-        f"{' '.join(arguments)}: {finished.seconds:.1f} s; {len(lengths)} brokers restarted, at "
-        f"most {lab.observer.most_down()} down at a time, for {min(lengths):.1f} to "
-        f"{max(lengths):.1f} s; load of the machine: {os.getloadavg()[0]:.1f}"
+        f"{' '.join(arguments)}: {result.seconds:.1f} s; {len(downtimes)} brokers restarted, at "
+        f"most {lab.observer.most_down()} down at a time, for {min(downtimes):.1f} to "
+        f"{max(downtimes):.1f} s; load average: {os.getloadavg()[0]:.1f}"
     )
-    return finished.seconds, unavoidable
+    return result.seconds, unavoidable_s
 
 
 def main() -> int:
     ratios = []
     with Lab(brokers=BROKERS, racks=RACKS) as lab:
-        for source in size(["jmxproxy", "jolokia"], ["jmxproxy"]):
-            seconds, unavoidable = roll(lab, "--metrics", source)
-            ratios.append(seconds / unavoidable)
-            print(f"{ratios[-1]:.3f} times as long as cannot be avoided (limit {LIMIT:g})")
-        one_by_one, _ = roll(lab, "--metrics", "jolokia", "--broker-ids", size("1,2,3", "1"))
-        together, _ = roll(lab, "--metrics", "jolokia", "--max-unavailable", str(RACKS))
-    ratio = together / one_by_one
-    print(f"three batches take {ratio:.2f} times as long as three brokers ({LIMIT_TOGETHER:g})")
-    return int(not (is_within(max(ratios), LIMIT) and is_within(ratio, LIMIT_TOGETHER)))
+        for source in size(full=["jmxproxy", "jolokia"], tiny=["jmxproxy"]):
+            seconds, unavoidable_s = roll(lab, "--metrics", source)
+            ratios.append(seconds / unavoidable_s)
+            print(f"{ratios[-1]:.3f} times the unavoidable time (limit {LIMIT:g})")
+        sequential_s, _ = roll(
+            lab, "--metrics", "jolokia", "--broker-ids", size(full="1,2,3", tiny="1")
+        )
+        batched_s, _ = roll(lab, "--metrics", "jolokia", "--max-unavailable", str(RACKS))
+    ratio = batched_s / sequential_s
+    print(f"three batches take {ratio:.2f} times as long as three brokers (limit {BATCH_LIMIT:g})")
+    return 0 if is_within(max(ratios), LIMIT) and is_within(ratio, BATCH_LIMIT) else 1
 
 
 if __name__ == "__main__":

@@ -1,88 +1,113 @@
-"""Which brokers do not answer any more, right before others are stopped that rely on them."""
+"""Detecting brokers that have stopped responding, just before a stop that relies on them."""
 
 from collections.abc import Collection
+
+import pytest
 
 from kafka_rolling_restart.cluster.listeners import SESSION_S, Listeners, judge_answers
 from kafka_rolling_restart.model.broker import RUNNING, Metrics, MetricsReading, Refusal
 from tests.support.fakes.common import FakeClock
 
 
-class Brokers:
-    """Brokers of which some do not answer."""
+class FakeBrokers:
+    """Brokers 1 to 3, which `Listeners` has already pinged once."""
 
-    def __init__(self, *silent: int) -> None:
-        self.silent = set(silent)
-        self.asked: list[list[int]] = []
+    def __init__(self, unresponsive_ids: Collection[int] = ()) -> None:
+        self.unresponsive_ids = set(unresponsive_ids)
+        self.pings: list[list[int]] = []
         self.clock = FakeClock()
-        self.takes, self.refuse = 0.0, False
+        self.response_time_s = 0.0
+        self.refuses_connections = False
         self.listeners = Listeners(self.read, self.clock)
         self.listeners.learn([1, 2, 3])
 
     def read(self, ids: Collection[int], *, timeout: float = 30.0) -> dict[int, MetricsReading]:
         assert timeout <= 6
-        self.limit = timeout
-        self.clock.sleep(self.takes)
-        self.asked.append(sorted(ids))
-        serving = {one: None if one in self.silent else Metrics(RUNNING) for one in ids}
+        self.last_timeout_s = timeout
+        self.clock.sleep(self.response_time_s)
+        self.pings.append(sorted(ids))
+        metrics_by_id = {
+            broker_id: None if broker_id in self.unresponsive_ids else Metrics(state=RUNNING)
+            for broker_id in ids
+        }
         return {
-            one: MetricsReading(
-                0,
-                0,
+            broker_id: MetricsReading(
+                asked_at=0,
+                answered_at=0,
                 metrics=metrics,
                 reason="timed out",
-                refusal=Refusal.NODE if self.refuse else None,
+                refusal=Refusal.NODE if self.refuses_connections else None,
             )
-            for one, metrics in serving.items()
+            for broker_id, metrics in metrics_by_id.items()
         }
 
 
 def test_broker_that_stops_responding_is_reported() -> None:
-    brokers = Brokers()
+    brokers = FakeBrokers()
     assert brokers.listeners.unresponsive([2, 3]) == []
-    brokers.silent = {1, 3}
+
+    brokers.unresponsive_ids = {1, 3}
     (reason,) = brokers.listeners.unresponsive([2, 3])
     assert "are not responding on their listeners: broker 3" in reason.text
 
 
 def test_health_check_reports_a_listener_that_stopped_responding() -> None:
-    brokers = Brokers(1)
-    brokers.silent = {1, 2}
+    brokers = FakeBrokers(unresponsive_ids=[1])
+    brokers.unresponsive_ids = {1, 2}
     (reason,) = judge_answers(brokers.listeners.ask([1, 2, 3]))
-    text = "broker 2 has stopped responding on its listener: timed out"
-    assert (reason.key, reason.text, reason.code) == ("serving 2", text, "not-serving")
-    assert brokers.asked[-2:] == [[2, 3], [2]]  # the first may be behind a firewall
+    expected_text = "broker 2 has stopped responding on its listener: timed out"
+
+    assert reason.key == "serving 2"
+    assert reason.text == expected_text
+    assert reason.code == "not-serving"
+    # Broker 1 is not pinged, because it has never responded and may be behind a firewall.
+    assert brokers.pings[-2:] == [[2, 3], [2]]
 
 
 def test_timeout_adapts_to_the_usual_response_time() -> None:
-    brokers = Brokers()
-    for takes, limit in ((1.5, 5.0), (0.5, 4.5), (1.0, 3.5), (0.0, 3.5)):
-        brokers.takes = takes
+    """The timeout starts at 5 s. It then becomes 3 s plus the fastest earlier response time."""
+    brokers = FakeBrokers()
+    for response_time_s, expected_timeout_s in ((1.5, 5.0), (0.5, 4.5), (1.0, 3.5), (0.0, 3.5)):
+        brokers.response_time_s = response_time_s
         brokers.listeners.ask([1, 2, 3])
-        assert brokers.limit == limit
+        assert brokers.last_timeout_s == expected_timeout_s
 
 
-def test_usual_response_time_is_measured_only_if_all_brokers_respond() -> None:
-    for asked in [], [1, 2]:
-        brokers = Brokers()
-        brokers.silent, brokers.refuse = {2}, True  # its port is closed, which shows at once
-        brokers.listeners.ask(asked)
-        brokers.listeners.ask([1, 2, 3])
-        assert brokers.limit == 5.0
+@pytest.mark.parametrize(
+    "pinged_ids",
+    [
+        pytest.param([], id="no broker is pinged"),
+        pytest.param([1, 2], id="one broker refuses the connection"),
+    ],
+)
+def test_usual_response_time_is_measured_only_if_all_brokers_respond(pinged_ids) -> None:
+    brokers = FakeBrokers()
+    brokers.unresponsive_ids = {2}
+    brokers.refuses_connections = True  # a ping to a closed port fails instantly
+    brokers.listeners.ask(pinged_ids)
+    brokers.listeners.ask([1, 2, 3])
+
+    assert brokers.last_timeout_s == 5.0  # still the initial timeout
 
 
 def test_broker_that_never_responded_is_ignored_after_the_session_timeout() -> None:
-    brokers = Brokers(3)
+    brokers = FakeBrokers(unresponsive_ids=[3])
     brokers.clock.sleep(SESSION_S - 1)
-    (reason,) = brokers.listeners.unresponsive([2, 3])  # it may have died right before it was asked
+    # Until its session expires, broker 3 may simply have died just before the first ping.
+    (reason,) = brokers.listeners.unresponsive([2, 3])
     assert reason.text.endswith("broker 3")
+
     brokers.listeners.learn([1, 2, 3])
     brokers.clock.sleep(1)
     assert brokers.listeners.unresponsive([2, 3]) == []
 
 
 def test_broker_is_probed_until_its_first_response() -> None:
-    brokers = Brokers(2)
-    for silent in {2}, set(), set():
-        brokers.silent = silent
-        brokers.listeners.learn([1, 2, 3])
-    assert brokers.asked == [[1, 2, 3], [2], [2]]
+    brokers = FakeBrokers(unresponsive_ids=[2])  # pings all three brokers
+
+    brokers.listeners.learn([1, 2, 3])  # broker 2 still does not respond
+    brokers.unresponsive_ids = set()
+    brokers.listeners.learn([1, 2, 3])  # broker 2 responds
+    brokers.listeners.learn([1, 2, 3])  # no ping is needed
+
+    assert brokers.pings == [[1, 2, 3], [2], [2]]

@@ -1,9 +1,8 @@
-"""The last look at what was restarted: gone, there, or not to be told."""
+"""`ClusterWatch`: health checks, the check before a stop, and the final check after a roll."""
 
 import threading
 from collections.abc import Collection, Iterator
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 import pytest
@@ -13,6 +12,7 @@ from kafka_rolling_restart.cluster.metrics import readers
 from kafka_rolling_restart.cluster.out_of_sync import OutOfSync
 from kafka_rolling_restart.cluster.watch import ClusterWatch, RollPosition
 from kafka_rolling_restart.model.broker import (
+    RUNNING,
     SESSION_S,
     Broker,
     Jvm,
@@ -45,11 +45,10 @@ from tests.support.fakes.watch import (
     make_watch,
 )
 
-SILENT = MetricsReading(0, 0, reason="404", refusal=Refusal.NODE)
-TIMEOUT = MetricsReading(0, 0, reason="timed out")
-NO_ANSWER = MetricsReading(
-    0, 0, shows_process=False, shows_metrics=False
-)  # to a question of Kafka's
+NODE_REFUSED = MetricsReading(asked_at=0, answered_at=0, reason="404", refusal=Refusal.NODE)
+TIMEOUT = MetricsReading(asked_at=0, answered_at=0, reason="timed out")
+# The reading that results when a broker does not respond to a ping on its Kafka listener.
+FAILED_PING = MetricsReading(asked_at=0, answered_at=0, shows_process=False, shows_metrics=False)
 
 
 def reasons_not_to_stop(watch, ids, away=()):
@@ -57,441 +56,707 @@ def reasons_not_to_stop(watch, ids, away=()):
     return reasons or watch.listeners.unresponsive(relied_on)
 
 
-THERE, GONE, UNSEEN = LostBrokers(), LostBrokers(gone=(BROKER_1,)), LostBrokers(unseen=(BROKER_1,))
+NONE_LOST = LostBrokers()
+GONE = LostBrokers(gone=(BROKER_1,))
+UNSEEN = LostBrokers(unseen=(BROKER_1,))
 STOPPING = LostBrokers(stopping=(BROKER_1,))
 
 
-def test_final_check_classifies_a_broker_as_gone_present_or_unknown() -> None:
-    for members, reading, is_stopping, missing in (
-        ([1], ANSWERS, None, THERE),
-        ([1], TIMEOUT, None, THERE),
-        ([1], replace(TIMEOUT, shows_process=False), None, THERE),
-        ([1], NO_ANSWER, None, UNSEEN),
-        ([1], replace(NO_ANSWER, metrics=HEALTHY_METRICS), None, THERE),
-        ([], ANSWERS, None, GONE),
-        ([1], SILENT, None, GONE),  # killed: its registration lingers
-        ([1], NO_PROXY, None, UNSEEN),
-        (None, ANSWERS, None, THERE),
-        (None, SILENT, None, GONE),
-        (None, NO_PROXY, None, UNSEEN),
-        (None, TIMEOUT, None, UNSEEN),
-        (None, NO_PROXY, True, STOPPING),
-        ([1], ANSWERS, True, STOPPING),  # it serves in its graceful stop, as its host says
-        ([1], ANSWERS, False, THERE),
-        ([], ANSWERS, True, GONE),
-    ):
-        found = HostProcess(Presence.PRESENT, is_stopping=is_stopping)
-        watch = make_watch(FakeMetricsSource(reading), FakeRegistry(members))
-        seen = watch.missing([BROKER_1], 5, {1: partial(replace, found)})
-        assert seen == missing, (members, reading, is_stopping)
+@pytest.mark.parametrize(
+    ("members", "reading", "is_stopping", "expected_losses"),
+    [
+        pytest.param([1], ANSWERS, None, NONE_LOST, id="registered and responding"),
+        pytest.param([1], TIMEOUT, None, NONE_LOST, id="registered with late metrics"),
+        pytest.param(
+            [1],
+            replace(TIMEOUT, shows_process=False),
+            None,
+            NONE_LOST,
+            id="registered with a late exporter",
+        ),
+        pytest.param([1], FAILED_PING, None, UNSEEN, id="registered but the ping fails"),
+        pytest.param(
+            [1],
+            replace(FAILED_PING, metrics=HEALTHY_METRICS),
+            None,
+            NONE_LOST,
+            id="registered and the ping succeeds",
+        ),
+        pytest.param([], ANSWERS, None, GONE, id="not registered"),
+        pytest.param([1], NODE_REFUSED, None, GONE, id="killed but still registered"),
+        pytest.param([1], NO_PROXY, None, UNSEEN, id="registered but the proxy is down"),
+        pytest.param(None, ANSWERS, None, NONE_LOST, id="no registry but responding"),
+        pytest.param(None, NODE_REFUSED, None, GONE, id="no registry and the JVM is down"),
+        pytest.param(None, NO_PROXY, None, UNSEEN, id="no registry and the proxy is down"),
+        pytest.param(None, TIMEOUT, None, UNSEEN, id="no registry and late metrics"),
+        pytest.param(None, NO_PROXY, True, STOPPING, id="only the host reports a shutdown"),
+        pytest.param([1], ANSWERS, True, STOPPING, id="still serving during a controlled shutdown"),
+        pytest.param([1], ANSWERS, False, NONE_LOST, id="the host reports no shutdown"),
+        pytest.param([], ANSWERS, True, GONE, id="unregistered during a shutdown"),
+    ],
+)
+def test_final_check_classifies_a_broker_as_gone_present_or_unknown(
+    members, reading, is_stopping, expected_losses
+) -> None:
+    process = HostProcess(Presence.PRESENT, is_stopping=is_stopping)
+    watch = make_watch(FakeMetricsSource(reading), FakeRegistry(members=members))
+
+    losses = watch.missing([BROKER_1], limit=5, look_at_host={1: lambda: process})
+
+    assert losses == expected_losses
 
 
-def test_without_zookeeper_cached_metrics_do_not_prove_that_a_broker_is_up() -> None:
-    for at, uptime_ms, missing in (0, 1, UNSEEN), (60, 10_001, UNSEEN), (60, 60_001, THERE):
-        source = FakeMetricsSource(ANSWERS)
-        watch = make_watch(source, FakeRegistry(None))
-        watch.read_first()
-        source.reading = MetricsReading(at, at, jvm=Jvm(1, uptime_ms), metrics=HEALTHY_METRICS)
-        assert watch.missing([BROKER_1], 5) == missing, (at, uptime_ms)
+@pytest.mark.parametrize(
+    ("read_at", "uptime_ms", "expected_losses"),
+    [
+        pytest.param(0, 1, UNSEEN, id="uptime is unchanged"),
+        pytest.param(60, 10_001, UNSEEN, id="uptime lags behind the clock"),
+        pytest.param(60, 60_001, NONE_LOST, id="uptime keeps up with the clock"),
+    ],
+)
+def test_without_zookeeper_cached_metrics_do_not_prove_that_a_broker_is_up(
+    read_at, uptime_ms, expected_losses
+) -> None:
+    source = FakeMetricsSource(ANSWERS)
+    watch = make_watch(source, FakeRegistry(members=None))
+    watch.read_first()
+    source.reading = MetricsReading(
+        asked_at=read_at,
+        answered_at=read_at,
+        jvm=Jvm(start_ms=1, uptime_ms=uptime_ms),
+        metrics=HEALTHY_METRICS,
+    )
+
+    assert watch.missing([BROKER_1], limit=5) == expected_losses
 
 
 def test_final_check_sends_no_request_if_nothing_was_stopped() -> None:
     registry: Any = FakeRegistry()
-    registry.observe = lambda *_: pytest.fail("it may not answer")
-    assert make_watch(FakeMetricsSource(ANSWERS), registry).missing([], 5) == THERE
+    registry.observe = lambda *_: pytest.fail("the registry may be down, so it must not be queried")
+    assert make_watch(FakeMetricsSource(ANSWERS), registry).missing([], limit=5) == NONE_LOST
 
 
 def test_node_stays_absent_until_the_membership_of_all_nodes_is_known() -> None:
     registry: Any = FakeRegistry()
     sources = dict.fromkeys((1, 2), FakeMetricsSource(ANSWERS))
     watch = ClusterWatch({1: BROKER_1, 2: BROKER_2}, registry, sources, WorldClock())
-    for second, absent in (
+    for presence_of_broker_2, expected_absent in (
         (Presence.ABSENT, {2}),
         (Presence.UNKNOWN, {2}),
         (Presence.PRESENT, set()),
     ):
-        members = {1: Membership(Presence.PRESENT), 2: Membership(second)}
+        members = {1: Membership(Presence.PRESENT), 2: Membership(presence_of_broker_2)}
         registry.observe = lambda *_, members=members: members
         watch.check()
-        assert watch.absent == absent, second
+        assert watch.absent == expected_absent, presence_of_broker_2
 
 
 def test_broker_whose_metrics_show_a_shutdown_is_reported_as_stopping() -> None:
-    source = FakeMetricsSource(replace(ANSWERS, metrics=replace(HEALTHY_METRICS, state=6)))
+    pending_controlled_shutdown = replace(HEALTHY_METRICS, state=6)
+    source = FakeMetricsSource(replace(ANSWERS, metrics=pending_controlled_shutdown))
     watch = make_watch(source)
     watch.read_first()
-    assert watch.missing([BROKER_1], 5) == THERE  # an answer out of a cache
-    source.reading = replace(source.reading, asked_at=60.0, answered_at=60.0, jvm=Jvm(1, 60_001))
-    assert watch.missing([BROKER_1], 5) == STOPPING
+    assert watch.missing([BROKER_1], limit=5) == NONE_LOST  # this reading may be cached
+
+    source.reading = replace(
+        source.reading, asked_at=60.0, answered_at=60.0, jvm=Jvm(start_ms=1, uptime_ms=60_001)
+    )
+    assert watch.missing([BROKER_1], limit=5) == STOPPING
 
 
 def test_shutdown_seen_by_the_host_overrides_the_metrics() -> None:
-    running = MetricsReading(0, 0, metrics=HEALTHY_METRICS, shows_process=False)
-    for said in (None, False, True):
-        assert replace(running, host_says_stopping=said).is_stopping is bool(said)
+    healthy_reading = MetricsReading(
+        asked_at=0, answered_at=0, metrics=HEALTHY_METRICS, shows_process=False
+    )
+
+    assert replace(healthy_reading, host_says_stopping=None).is_stopping is False
+    assert replace(healthy_reading, host_says_stopping=False).is_stopping is False
+    assert replace(healthy_reading, host_says_stopping=True).is_stopping is True
 
 
-def test_failed_first_reading_is_retried_if_it_needed_an_ssh_login() -> None:
-    later = replace(ANSWERS, asked_at=9.0, answered_at=9.0)
-    for logs_in, first, kept in (
-        (True, TIMEOUT, later),  # the login outlasts the first reading
-        (True, ANSWERS, ANSWERS),
-        (False, TIMEOUT, TIMEOUT),
-    ):
-        source = FakeMetricsSource(first)
-        source.read = iter([first, later]).__next__  # type: ignore[method-assign]
-        sources = {1: source, 2: FakeMetricsSource(ANSWERS)}
-        watch = ClusterWatch(
-            {1: BROKER_1, 2: BROKER_2}, FakeRegistry(), sources, WorldClock(), logs_in=logs_in
-        )
-        assert watch.read_first() == {1: kept, 2: ANSWERS}, (logs_in, first)
+RETRIED_READING = replace(ANSWERS, asked_at=9.0, answered_at=9.0)
 
 
-class Silence(FakeMetricsSource):
-    """Metrics that do not answer before that is wanted."""
+@pytest.mark.parametrize(
+    ("logs_in", "first_reading", "expected_reading"),
+    [
+        pytest.param(True, TIMEOUT, RETRIED_READING, id="timeout during the login"),
+        pytest.param(True, ANSWERS, ANSWERS, id="success"),
+        pytest.param(False, TIMEOUT, TIMEOUT, id="timeout without a login"),
+    ],
+)
+def test_failed_first_reading_is_retried_if_it_needed_an_ssh_login(
+    logs_in, first_reading, expected_reading
+) -> None:
+    source = FakeMetricsSource(first_reading)
+    readings = [first_reading, RETRIED_READING]
+    source.read = lambda: readings.pop(0)  # type: ignore[method-assign]
+    sources = {1: source, 2: FakeMetricsSource(ANSWERS)}
+    watch = ClusterWatch(
+        {1: BROKER_1, 2: BROKER_2}, FakeRegistry(), sources, WorldClock(), logs_in=logs_in
+    )
 
-    wanted: threading.Event
+    assert watch.read_first() == {1: expected_reading, 2: ANSWERS}
+
+
+class BlockingMetrics(FakeMetricsSource):
+    """A metrics source that blocks until ``may_respond`` is set."""
+
+    may_respond: threading.Event
 
     def read(self) -> MetricsReading:
-        self.wanted.wait(10)
+        self.may_respond.wait(timeout=10)
         return self.reading
 
 
 @pytest.fixture
-def silence() -> Iterator[Silence]:
-    silent = Silence(ANSWERS)
-    silent.wanted = threading.Event()
-    yield silent
-    silent.wanted.set()
+def blocking_metrics() -> Iterator[BlockingMetrics]:
+    source = BlockingMetrics(ANSWERS)
+    source.may_respond = threading.Event()
+    yield source
+    source.may_respond.set()
 
 
-LATE = "timed out reading its metrics after 0.1 s (--metrics-timeout)"
+TIMEOUT_REASON = "timed out reading its metrics after 0.1 s (--metrics-timeout)"
 
 
-def test_reading_all_metrics_times_out_if_sources_hang(silence: Silence) -> None:
-    sources = {**dict.fromkeys(range(1, 500), silence), 500: FakeMetricsSource(ANSWERS)}
-    readings = ClusterWatch({}, FakeRegistry(), sources, Clock(), patience=0.1).metrics.read_all()
+def test_reading_all_metrics_times_out_if_sources_hang(blocking_metrics: BlockingMetrics) -> None:
+    sources = dict.fromkeys(range(1, 500), blocking_metrics)
+    sources[500] = FakeMetricsSource(ANSWERS)  # never read, because all reader threads are blocked
+    watch = ClusterWatch({}, FakeRegistry(), sources, Clock(), patience=0.1)
+
+    readings = watch.metrics.read_all()
+
     assert list(readings) == list(range(1, 501))
-    assert {reading.reason for reading in readings.values()} == {LATE}
+    assert {reading.reason for reading in readings.values()} == {TIMEOUT_REASON}
     assert all(reading.jvm is None and not reading.is_refused for reading in readings.values())
 
 
 def test_number_of_parallel_readers_follows_the_open_file_limit() -> None:
-    assert [readers(files) for files in (256, 1024, 1_048_576, -1)] == [85, 341, 400, 400]
+    assert readers(files=256) == 85
+    assert readers(files=1024) == 341
+    assert readers(files=1_048_576) == 400
+    assert readers(files=-1) == 400  # no limit on open files
 
 
-def test_registered_brokers_with_late_metrics_are_not_reported_as_lost(silence: Silence) -> None:
-    brokers = {one: Broker(one, f"n{one}") for one in range(1, 301)}
-    sources = dict.fromkeys(brokers, silence)
-    watch = ClusterWatch(brokers, FakeRegistry(brokers), sources, Clock())
-    assert watch.missing(list(brokers.values()), 0.5) == LostBrokers()
+def test_registered_brokers_with_late_metrics_are_not_reported_as_lost(
+    blocking_metrics: BlockingMetrics,
+) -> None:
+    brokers = {broker_id: Broker(broker_id, f"n{broker_id}") for broker_id in range(1, 301)}
+    sources = dict.fromkeys(brokers, blocking_metrics)
+    watch = ClusterWatch(brokers, FakeRegistry(members=brokers), sources, Clock())
+
+    assert watch.missing(list(brokers.values()), limit=0.5) == LostBrokers()
 
 
 def test_metrics_are_read_per_broker_and_listeners_are_pinged_together() -> None:
-    told = replace(ANSWERS, jvm=None, shows_process=False)
-    sources = {1: FakeMetricsSource(told), 2: FakeMetricsSource(replace(told, shows_metrics=False))}
-    together: list[list[int]] = []
+    exporter_reading = replace(ANSWERS, jvm=None, shows_process=False)
+    sources = {
+        1: FakeMetricsSource(exporter_reading),
+        2: FakeMetricsSource(replace(exporter_reading, shows_metrics=False)),
+    }
+    ping_batches: list[list[int]] = []
 
     def read_many(ids: Collection[int], *, timeout: float = 0.0) -> dict[int, MetricsReading]:
-        together.append(list(ids))
+        ping_batches.append(list(ids))
         return dict.fromkeys(ids, TIMEOUT)
 
     watch = ClusterWatch({}, FakeRegistry(), sources, WorldClock(), read_many=read_many)
-    assert watch.metrics.read_all() == {1: told, 2: TIMEOUT} and together == [[2]]
-    # what a listener has just answered takes the place of a question, but never of metrics
-    assert watch.metrics.read_all({1: NO_ANSWER, 2: NO_ANSWER}) == {1: told, 2: NO_ANSWER}
+
+    assert watch.metrics.read_all() == {1: exporter_reading, 2: TIMEOUT}
+    assert ping_batches == [[2]]
+    # A recent ping result saves another ping (broker 2), but never replaces metrics (broker 1).
+    assert watch.metrics.read_all({1: FAILED_PING, 2: FAILED_PING}) == {
+        1: exporter_reading,
+        2: FAILED_PING,
+    }
 
 
-def test_reading_of_one_broker_is_marked_late_after_the_timeout(silence: Silence) -> None:
-    source = ClusterWatch({}, FakeRegistry(), {1: silence}, Clock(), patience=0.1).metrics.source(
-        BROKER_1
-    )
-    assert source.read().reason == LATE
-    silence.wanted.set()
+def test_reading_of_one_broker_is_marked_late_after_the_timeout(
+    blocking_metrics: BlockingMetrics,
+) -> None:
+    watch = ClusterWatch({}, FakeRegistry(), {1: blocking_metrics}, Clock(), patience=0.1)
+    source = watch.metrics.source(BROKER_1)
+    assert source.read().reason == TIMEOUT_REASON
+
+    blocking_metrics.may_respond.set()
     assert source.read() == ANSWERS
 
 
 def test_controllers_without_an_agent_are_reported_once_and_dropped() -> None:
-    """A closed port is no news, and a silent one would hold up each check."""
-    broken = MetricsReading(0, 0, metrics=Metrics(3, offline_partitions=4))
-    silent, kept = FakeMetricsSource(NO_PROXY), FakeMetricsSource(replace(broken, max_age=300))
-    controllers = {7: silent, 8: FakeMetricsSource(broken), 9: kept}
+    """Polling a closed port reveals nothing, and an unresponsive port would delay every check."""
+    offline_reading = MetricsReading(
+        asked_at=0, answered_at=0, metrics=Metrics(state=RUNNING, offline_partitions=4)
+    )
+    unreachable_source = FakeMetricsSource(NO_PROXY)
+    caching_source = FakeMetricsSource(replace(offline_reading, max_age=300))
+    controllers = {7: unreachable_source, 8: FakeMetricsSource(offline_reading), 9: caching_source}
     watch = make_watch(FakeMetricsSource(ANSWERS), controller_metrics=controllers)
-    assert watch.metrics.drop_useless_controllers() == {7: NO_PROXY, 9: kept.reading}
+    assert watch.metrics.drop_useless_controllers() == {7: NO_PROXY, 9: caching_source.reading}
     assert watch.metrics.drop_useless_controllers() == {}
-    silent.reading = replace(broken, metrics=Metrics(3, offline_partitions=9))
+
+    # Controller 7 has been dropped, so its metrics are ignored even if they become available.
+    unreachable_source.reading = replace(
+        offline_reading, metrics=Metrics(state=RUNNING, offline_partitions=9)
+    )
     assert "4 offline partitions" in watch.check().why
 
 
 def test_metrics_of_another_broker_are_not_attributed_to_a_down_broker() -> None:
-    """A balancer in front of the metrics leads to whoever answers."""
-    jvms = {one: Jvm(1000, 60_000, 1, name=f"1@n{one}") for one in (1, 2)}  # they are containers
-    sources = {one: FakeMetricsSource(replace(ANSWERS, jvm=jvm)) for one, jvm in jvms.items()}
-    watch = ClusterWatch({1: BROKER_1, 2: BROKER_2}, FakeRegistry([1, 2]), sources, WorldClock())
-    assert all(one.metrics for one in watch.read_first().values())
-    sources[1].reading = sources[2].reading
-    seen = watch.metrics.source(BROKER_1).read()
-    assert seen.jvm is None and seen.metrics is None and not seen.is_refused
-    assert "reports the JVM of broker 2 (1@n2)" in seen.reason
-    assert "no metrics of broker 1" in watch.check().why
-    new = replace(jvms[1], start_ms=2000)
-    sources[1].reading = replace(ANSWERS, jvm=new)
-    watch.history.jvms.came_back(1, new)
-    assert watch.metrics.read_all()[1].jvm == new
+    """A load balancer in front of the metrics agents may route to any broker that is up."""
+    # In containers, both JVMs have pid 1, so only their names differ.
+    jvms = {
+        broker_id: Jvm(start_ms=1000, uptime_ms=60_000, pid=1, name=f"1@n{broker_id}")
+        for broker_id in (1, 2)
+    }
     sources = {
-        one: FakeMetricsSource(ANSWERS) for one in jvms
-    }  # without names, by chance of the same moment
-    watch = ClusterWatch({1: BROKER_1, 2: BROKER_2}, FakeRegistry([1, 2]), sources, WorldClock())
+        broker_id: FakeMetricsSource(replace(ANSWERS, jvm=jvm)) for broker_id, jvm in jvms.items()
+    }
+    watch = ClusterWatch(
+        {1: BROKER_1, 2: BROKER_2}, FakeRegistry(members=[1, 2]), sources, WorldClock()
+    )
+    assert all(reading.metrics for reading in watch.read_first().values())
+
+    sources[1].reading = sources[2].reading
+    misrouted_reading = watch.metrics.source(BROKER_1).read()
+    assert misrouted_reading.jvm is None
+    assert misrouted_reading.metrics is None
+    assert not misrouted_reading.is_refused
+    assert "reports the JVM of broker 2 (1@n2)" in misrouted_reading.reason
+    assert "no metrics of broker 1" in watch.check().why
+
+    new_jvm = replace(jvms[1], start_ms=2000)
+    sources[1].reading = replace(ANSWERS, jvm=new_jvm)
+    watch.history.jvms.came_back(1, new_jvm)
+    assert watch.metrics.read_all()[1].jvm == new_jvm
+
+
+def test_unnamed_jvms_with_the_same_start_time_are_not_treated_as_one() -> None:
+    sources = {1: FakeMetricsSource(ANSWERS), 2: FakeMetricsSource(ANSWERS)}
+    watch = ClusterWatch(
+        {1: BROKER_1, 2: BROKER_2}, FakeRegistry(members=[1, 2]), sources, WorldClock()
+    )
     watch.read_first()
-    assert all(one.metrics for one in watch.metrics.read_all().values())
+
+    assert all(reading.metrics for reading in watch.metrics.read_all().values())
 
 
 def test_broker_is_stuck_after_a_minute_without_a_partition_catching_up() -> None:
-    behind = tuple(Partition("orders", one, (1, 2), (2,), 2) for one in range(2))
+    under_replicated = tuple(
+        Partition("orders", number=number, replicas=(1, 2), isr=(2,), leader=2)
+        for number in range(2)
+    )
     registry: Any = FakeRegistry()
     watch = make_watch(FakeMetricsSource(ANSWERS), registry)
-    seen = []
-    for passes, count in ((0, 2), (50, 2), (9, 1), (50, 1), (9, 1), (1, 1)):
-        watch._clock.sleep(passes)
-        state = ClusterState(0, 0, sources=(2,), under_replicated=behind[:count])
+
+    for elapsed_s, count, expected_stuck_broker in (
+        (0, 2, None),
+        (50, 2, None),
+        (9, 1, None),  # one partition catches up, which resets the timer
+        (50, 1, None),
+        (9, 1, None),
+        (1, 1, 1),  # 60 s have passed since the reset
+    ):
+        watch._clock.sleep(elapsed_s)
+        state = ClusterState(
+            asked_at=0, answered_at=0, sources=(2,), under_replicated=under_replicated[:count]
+        )
         registry.state = lambda *_, state=state: state
         watch.check(RollPosition(pending=(1,)))
-        seen.append(watch.blocking_broker_id)
-    assert seen == [None, None, None, None, None, 1]
-    registry.state = lambda *_: ClusterState(0, 0, sources=(2,))
+        assert watch.blocking_broker_id == expected_stuck_broker
+
+    # The recovery is reported by the next check only.
+    registry.state = lambda *_: ClusterState(asked_at=0, answered_at=0, sources=(2,))
+
     assert "just caught up" in watch.check(RollPosition(pending=(1,))).why
     assert "just caught up" not in watch.check(RollPosition(pending=(1,))).why
 
 
-def test_stuck_timer_starts_when_the_broker_is_back() -> None:
-    behind = (Partition("orders", 0, (1, 2), (2,), 2),)
-    for members, reading in ([], ANSWERS), ([1], TIMEOUT):
-        source, registry = FakeMetricsSource(ANSWERS), FakeRegistry()
-        registry.state = lambda *_: ClusterState(0, 0, sources=(2,), under_replicated=behind)
-        watch = make_watch(source, registry)
-        seen = []
-        for passes, is_up in (0, True), (60, True), (1, False), (90, False), (59, True), (1, True):
-            watch._clock.sleep(passes)
-            registry._members, source.reading = ([1], ANSWERS) if is_up else (members, reading)
-            assert "just caught up" not in watch.check(RollPosition(pending=(1,))).why
-            seen.append(watch.blocking_broker_id)
-        assert seen == [None, 1, None, None, None, 1]
+@pytest.mark.parametrize(
+    ("members_while_down", "reading_while_down"),
+    [
+        pytest.param([], ANSWERS, id="unregistered while down"),
+        pytest.param([1], TIMEOUT, id="metrics time out while down"),
+    ],
+)
+def test_stuck_timer_starts_when_the_broker_is_back(members_while_down, reading_while_down) -> None:
+    under_replicated = (Partition("orders", number=0, replicas=(1, 2), isr=(2,), leader=2),)
+    source = FakeMetricsSource(ANSWERS)
+    registry = FakeRegistry()
+    registry.state = lambda *_: ClusterState(
+        asked_at=0, answered_at=0, sources=(2,), under_replicated=under_replicated
+    )
+    watch = make_watch(source, registry)
+
+    for elapsed_s, is_up, expected_stuck_broker in (
+        (0, True, None),
+        (60, True, 1),
+        (1, False, None),
+        (90, False, None),
+        (59, True, None),
+        (1, True, 1),  # 60 s have passed since the broker was last down
+    ):
+        watch._clock.sleep(elapsed_s)
+        registry._members = [1] if is_up else members_while_down
+        source.reading = ANSWERS if is_up else reading_while_down
+        assert "just caught up" not in watch.check(RollPosition(pending=(1,))).why
+        assert watch.blocking_broker_id == expected_stuck_broker
 
 
-def test_accepted_out_of_sync_replicas_come_from_the_first_known_state() -> None:
-    behind = (Partition("orders", 0, (1, 2), (1,), 1),)
-    known = ClusterState(0, 0, sources=(1,), under_replicated=behind)
-    for first in ClusterState(0, 0, sources=(1,), unknown="no answer"), ClusterState(0, 0):
-        out_of_sync = OutOfSync(NoClusterState(), WorldClock())
-        about = AvailabilityRule(accepted=("orders",)), (), frozenset([2])
-        out_of_sync.without_ignored(first, *about)
-        assert out_of_sync.without_ignored(known, *about).ignored == behind
+@pytest.mark.parametrize(
+    "unknown_state",
+    [
+        pytest.param(
+            ClusterState(asked_at=0, answered_at=0, sources=(1,), unknown="no answer"),
+            id="the request failed",
+        ),
+        pytest.param(ClusterState(asked_at=0, answered_at=0), id="no broker was queried"),
+    ],
+)
+def test_accepted_out_of_sync_replicas_come_from_the_first_known_state(unknown_state) -> None:
+    under_replicated = (Partition("orders", number=0, replicas=(1, 2), isr=(1,), leader=1),)
+    known_state = ClusterState(
+        asked_at=0, answered_at=0, sources=(1,), under_replicated=under_replicated
+    )
+    out_of_sync = OutOfSync(NoClusterState(), WorldClock())
+    rule = AvailabilityRule(accepted=("orders",))
+    restarted = frozenset([2])
+
+    out_of_sync.without_ignored(unknown_state, rule, next_ids=(), restarted=restarted)
+    filtered_state = out_of_sync.without_ignored(
+        known_state, rule, next_ids=(), restarted=restarted
+    )
+
+    assert filtered_state.ignored == under_replicated
 
 
 def test_an_accepted_partition_may_drop_out_later_but_a_restarted_broker_must_catch_up() -> None:
-    sound = ClusterState(0, 0, sources=(1,))
-    behind = replace(sound, under_replicated=(Partition("orders", 0, (1, 2), (1,), 1),))
-    out_of_sync = OutOfSync(NoClusterState(), WorldClock())
-    for state, restarted, is_waited_for in (
-        (sound, (), False),
-        (behind, (), False),
-        (behind, (2,), False),  # it was out of sync before the stop
-        (sound, (), False),
-        (behind, (2,), True),  # it was in sync before this stop
-        (sound, (2,), False),
-        (behind, (2,), False),
-    ):
-        about = AvailabilityRule(accepted=("orders",)), (), frozenset(restarted)
-        assert bool(out_of_sync.without_ignored(state, *about).under_replicated) is is_waited_for
-
-
-def test_waiting_for_reassignments_reports_an_unknown_state_once() -> None:
-    unknown, rule = (
-        ClusterState(0, 0, unknown="no answer"),
-        AvailabilityRule(waits_for_reassignments=True),
+    healthy_state = ClusterState(asked_at=0, answered_at=0, sources=(1,))
+    lagging_state = replace(
+        healthy_state,
+        under_replicated=(Partition("orders", number=0, replicas=(1, 2), isr=(1,), leader=1),),
     )
-    for state, code in (None, "reassignment-goes-on"), (unknown, "cluster-state-unknown"):
-        registry: Any = FakeRegistry()
-        registry.state = lambda *_, state=state: state
-        watch = make_watch(FakeMetricsSource(ANSWERS), registry, availability_rule=rule)
-        assert [reason.code for reason in watch.check().reasons] == [code]
+    out_of_sync = OutOfSync(NoClusterState(), WorldClock())
+    rule = AvailabilityRule(accepted=("orders",))
+
+    # The rows are consecutive health checks.
+    for state, restarted, must_wait in (
+        (healthy_state, (), False),
+        (lagging_state, (), False),
+        (lagging_state, (2,), False),  # broker 2 was out of sync before the stop
+        (healthy_state, (), False),
+        (lagging_state, (2,), True),  # broker 2 was in sync before this stop
+        (healthy_state, (2,), False),
+        (lagging_state, (2,), False),
+    ):
+        filtered_state = out_of_sync.without_ignored(
+            state, rule, next_ids=(), restarted=frozenset(restarted)
+        )
+        assert bool(filtered_state.under_replicated) is must_wait
+
+
+@pytest.mark.parametrize(
+    ("state", "expected_code"),
+    [
+        pytest.param(None, "reassignment-goes-on", id="the registry has no cluster state"),
+        pytest.param(
+            ClusterState(asked_at=0, answered_at=0, unknown="no answer"),
+            "cluster-state-unknown",
+            id="the request failed",
+        ),
+    ],
+)
+def test_waiting_for_reassignments_reports_an_unknown_state_once(state, expected_code) -> None:
+    rule = AvailabilityRule(waits_for_reassignments=True)
+    registry: Any = FakeRegistry()
+    registry.state = lambda *_: state
+    watch = make_watch(FakeMetricsSource(ANSWERS), registry, availability_rule=rule)
+
+    assert [reason.code for reason in watch.check().reasons] == [expected_code]
 
 
 def test_postponed_stop_does_not_block_the_restart_that_it_waits_for() -> None:
-    serves = replace(NO_ANSWER, metrics=Metrics(3))
-    registry: Any = FakeRegistry([1, 2])
-    behind = Partition("orders", 0, (1, 2), (1,), 1)
-    registry.state = lambda *_: ClusterState(0, 0, sources=(1,), under_replicated=(behind,))
-    registry.placement = lambda *_: Placement((Topic("orders", (Replicas((1, 2), (1,)),), 1),))
-    sources = dict.fromkeys((1, 2), FakeMetricsSource(serves))
+    successful_ping = replace(FAILED_PING, metrics=Metrics(state=RUNNING))
+    registry: Any = FakeRegistry(members=[1, 2])
+    lagging_partition = Partition("orders", number=0, replicas=(1, 2), isr=(1,), leader=1)
+    registry.state = lambda *_: ClusterState(
+        asked_at=0, answered_at=0, sources=(1,), under_replicated=(lagging_partition,)
+    )
+    registry.placement = lambda *_: Placement(
+        topics=(
+            Topic("orders", partitions=(Replicas(assigned=(1, 2), in_sync=(1,)),), min_in_sync=1),
+        )
+    )
+    sources = dict.fromkeys((1, 2), FakeMetricsSource(successful_ping))
     watch = ClusterWatch({1: BROKER_1, 2: BROKER_2}, registry, sources, WorldClock())
-    restarts = RollPosition(pending=(1, 2), postponed=frozenset([1]))
-    assert watch.check(restarts).health is Health.UNHEALTHY
-    watch._clock.sleep(60)  # only a restart of broker 2 helps
-    assert watch.check(restarts).health is Health.HEALTHY
+    position = RollPosition(pending=(1, 2), postponed=frozenset([1]))
+    assert watch.check(position).health is Health.UNHEALTHY
+
+    watch._clock.sleep(60)  # broker 2 is now considered stuck, so it may be restarted first
+    assert watch.check(position).health is Health.HEALTHY
 
 
-def test_stop_requires_healthy_metrics_if_nothing_else_shows_the_partitions() -> None:
-    behind = replace(ANSWERS, metrics=Metrics(3, 1, 0, 0))
-    for stopping, other, codes in (
-        (SILENT, ANSWERS, []),  # the others must answer
-        (SILENT, SILENT, ["no-metrics"]),
-        (behind, ANSWERS, ["under-replicated"]),  # a follower of the one that is stopped
-        (ANSWERS, behind, ["under-replicated"]),
-    ):
-        sources = {1: FakeMetricsSource(stopping), 2: FakeMetricsSource(other)}
-        watch = ClusterWatch(
-            {1: BROKER_1, 2: BROKER_2}, FakeRegistry([1, 2]), sources, WorldClock()
-        )
-        wrong, _quorum = watch.before_stop.check(3.0, [1], watch.availability)
-        assert [reason.code for reason in wrong] == codes
+UNDER_REPLICATED = replace(
+    ANSWERS,
+    metrics=Metrics(state=RUNNING, under_replicated=1, offline_partitions=0, active_controllers=0),
+)
 
 
-def test_stale_readings_are_repeated_before_a_stop() -> None:
-    """But not if that takes longer than they are old: the others would be old then."""
+@pytest.mark.parametrize(
+    ("own_reading", "other_reading", "expected_codes"),
+    [
+        pytest.param(NODE_REFUSED, ANSWERS, [], id="the broker to stop need not respond"),
+        pytest.param(
+            NODE_REFUSED, NODE_REFUSED, ["no-metrics"], id="the other broker must respond"
+        ),
+        pytest.param(
+            UNDER_REPLICATED,
+            ANSWERS,
+            ["under-replicated"],
+            id="a follower of the broker to stop lags",
+        ),
+        pytest.param(
+            ANSWERS,
+            UNDER_REPLICATED,
+            ["under-replicated"],
+            id="a follower of the other broker lags",
+        ),
+    ],
+)
+def test_stop_requires_healthy_metrics_if_nothing_else_shows_the_partitions(
+    own_reading, other_reading, expected_codes
+) -> None:
+    sources = {1: FakeMetricsSource(own_reading), 2: FakeMetricsSource(other_reading)}
+    watch = ClusterWatch(
+        {1: BROKER_1, 2: BROKER_2}, FakeRegistry(members=[1, 2]), sources, WorldClock()
+    )
+    reasons, _quorum = watch.before_stop.check(timeout=3.0, batch=[1], rule=watch.availability)
+
+    assert [reason.code for reason in reasons] == expected_codes
+
+
+@pytest.mark.parametrize(
+    ("age_s", "took_s", "expected_reads"),
+    [
+        pytest.param(5, 0, 1, id="fresh"),
+        pytest.param(6, 0, 2, id="stale"),
+        pytest.param(6, 7, 1, id="stale but too slow to repeat"),
+    ],
+)
+def test_stale_readings_are_repeated_before_a_stop(age_s, took_s, expected_reads) -> None:
+    """A reading is not repeated if it takes longer than its age, as the others would go stale."""
     now = WorldClock().now()
-    for age_s, took_s, reads in (5, 0, 1), (6, 0, 2), (6, 7, 1):
-        source = FakeMetricsSource(
-            replace(ANSWERS, asked_at=now - age_s - took_s, answered_at=now - age_s)
-        )
-        make_watch(source).before_stop.check(3.0, [1], AvailabilityRule())
-        assert source.reads == reads, (age_s, took_s)
+    source = FakeMetricsSource(
+        replace(ANSWERS, asked_at=now - age_s - took_s, answered_at=now - age_s)
+    )
+    make_watch(source).before_stop.check(timeout=3.0, batch=[1], rule=AvailabilityRule())
+
+    assert source.reads == expected_reads
 
 
 def test_only_restarted_brokers_are_polled_between_health_checks() -> None:
-    registry: Any = FakeRegistry([])
-    registry.state = lambda *_: ClusterState(0, 0, sources=(2,))
+    registry: Any = FakeRegistry(members=[])
+    registry.state = lambda *_: ClusterState(asked_at=0, answered_at=0, sources=(2,))
     watch = make_watch(FakeMetricsSource(ANSWERS), registry)
     watch.check()
-    observe, registry.observe = registry.observe, None  # to ask it would fail
-    assert watch.sleep_until_next_check(5) is None
-    registry.observe = observe
-    began = watch._clock.now()
-    verdict = watch.sleep_until_next_check(5, frozenset([1]))
-    assert verdict is not None and "broker 1 was" in verdict.why
-    assert watch._clock.now() - began == 2
-    registry.state = lambda *_: None  # ZooKeeper alone: it fences no broker
+
+    original_observe = registry.observe
+    registry.observe = None  # any poll of the registry now raises an error
+    assert watch.sleep_until_next_check(seconds=5) is None
+
+    registry.observe = original_observe
+    started_at = watch._clock.now()
+    verdict = watch.sleep_until_next_check(seconds=5, recovering=frozenset([1]))
+    assert verdict is not None
+    assert "broker 1 was" in verdict.why
+    assert watch._clock.now() - started_at == 2  # the first poll ends the sleep early
+
+    registry.state = lambda *_: None  # ZooKeeper never fences a broker, so no poll is needed
     watch.check()
-    assert watch.sleep_until_next_check(5, frozenset([1])) is None
+    assert watch.sleep_until_next_check(seconds=5, recovering=frozenset([1])) is None
 
 
 def test_stop_does_not_rely_on_a_broker_that_came_back_and_died_again() -> None:
-    asked: list[int] = []
-    answers = {1, 3}
+    pinged_ids: list[int] = []
+    responding_ids = {1, 3}
 
     def read_many(ids: Collection[int], *, timeout: float = 1.0) -> dict[int, MetricsReading]:
-        asked.extend(ids)
-        return {one: ANSWERS if one in answers else SILENT for one in ids}
+        pinged_ids.extend(ids)
+        return {
+            broker_id: ANSWERS if broker_id in responding_ids else NODE_REFUSED for broker_id in ids
+        }
 
     registry: Any = FakeRegistry()
-    registry.state = lambda *_: ClusterState(0, 0, sources=(1,))
-    replicas = Replicas((1, 3), (1, 3))
-    registry.placement = lambda *_: Placement((Topic("orders", (replicas,), 1),))
+    registry.state = lambda *_: ClusterState(asked_at=0, answered_at=0, sources=(1,))
+    replicas = Replicas(assigned=(1, 3), in_sync=(1, 3))
+    registry.placement = lambda *_: Placement(
+        topics=(Topic("orders", partitions=(replicas,), min_in_sync=1),)
+    )
     watch = make_watch(FakeMetricsSource(ANSWERS), registry, read_many=read_many)
     watch.check()
-    assert reasons_not_to_stop(watch, [1]) == [] and asked == [1, 3]  # 3 was down at first
-    answers = {1}
+    assert reasons_not_to_stop(watch, [1]) == []
+    assert pinged_ids == [1, 3]  # broker 3 was down during the first check
+
+    responding_ids = {1}
     watch._clock.sleep(SESSION_S)
     assert "broker 3" in reasons_not_to_stop(watch, [1])[0].text
 
 
-def test_listener_that_responded_in_a_healthy_cluster_must_keep_responding() -> None:
-    """Also if the metrics of its broker show nothing wrong."""
-    healthy = ClusterState(0, 0, sources=(1,))
-    for first, codes in (
-        (healthy, ["not-serving"]),
-        (replace(healthy, loading=(1,)), []),
-        (None, []),  # Kafka's protocol is not spoken
-    ):
-        registry: Any = FakeRegistry()
-        source, listener = FakeMetricsSource(ANSWERS), FakeMetricsSource(ANSWERS)
+HEALTHY_STATE = ClusterState(asked_at=0, answered_at=0, sources=(1,))
 
-        def read_many(
-            ids: Collection[int], one: FakeMetricsSource = listener, **_: float
-        ) -> dict[int, MetricsReading]:
-            return dict.fromkeys(ids, one.reading)
 
-        watch = make_watch(source, registry, read_many=read_many)
-        registry.state = lambda *_, first=first: first
-        watch.check()
-        registry.state = lambda *_: healthy
-        source.reading, listener.reading = replace(ANSWERS, jvm=Jvm(1, 2)), SILENT
-        assert [reason.code for reason in watch.check().reasons] == codes, first
+@pytest.mark.parametrize(
+    ("first_state", "expected_codes"),
+    [
+        pytest.param(HEALTHY_STATE, ["not-serving"], id="healthy"),
+        pytest.param(replace(HEALTHY_STATE, loading=(1,)), [], id="a coordinator is loading"),
+        pytest.param(None, [], id="the Kafka protocol is not used"),
+    ],
+)
+def test_listener_that_responded_in_a_healthy_cluster_must_keep_responding(
+    first_state, expected_codes
+) -> None:
+    """This applies even if the broker's metrics look healthy."""
+    registry: Any = FakeRegistry()
+    source = FakeMetricsSource(ANSWERS)
+    listener = FakeMetricsSource(ANSWERS)
+
+    def read_many(ids: Collection[int], **_: float) -> dict[int, MetricsReading]:
+        return dict.fromkeys(ids, listener.reading)
+
+    watch = make_watch(source, registry, read_many=read_many)
+    registry.state = lambda *_: first_state
+    watch.check()
+
+    registry.state = lambda *_: HEALTHY_STATE
+    source.reading = replace(ANSWERS, jvm=Jvm(start_ms=1, uptime_ms=2))
+    listener.reading = NODE_REFUSED
+
+    assert [reason.code for reason in watch.check().reasons] == expected_codes
 
 
 def test_next_broker_to_restart_may_be_unresponsive() -> None:
-    """Its heap may be full: then a restart is what it needs."""
-    silent = set[int]()
-
-    serves = replace(NO_ANSWER, metrics=Metrics(3))
+    """The broker's heap may be full, in which case a restart is the fix."""
+    paused_ids = set[int]()
+    successful_ping = replace(FAILED_PING, metrics=Metrics(state=RUNNING))
 
     def read_many(ids: Collection[int], *, timeout: float = 30.0) -> dict[int, MetricsReading]:
-        return {one: NO_ANSWER if one in silent and timeout < 30 else serves for one in ids}
+        """A paused broker responds only to a request that waits for 30 s."""
+        late_ids = paused_ids if timeout < 30 else set()
+        return {
+            broker_id: FAILED_PING if broker_id in late_ids else successful_ping
+            for broker_id in ids
+        }
 
-    registry: Any = FakeRegistry([1, 2])
-    registry.state = lambda *_: ClusterState(0, 0, sources=(1, 2))
-    sources, clock = dict.fromkeys((1, 2), FakeMetricsSource(serves)), WorldClock()
+    registry: Any = FakeRegistry(members=[1, 2])
+    registry.state = lambda *_: ClusterState(asked_at=0, answered_at=0, sources=(1, 2))
+    sources = dict.fromkeys((1, 2), FakeMetricsSource(successful_ping))
+    clock = WorldClock()
     watch = ClusterWatch({1: BROKER_1, 2: BROKER_2}, registry, sources, clock, read_many=read_many)
     watch.check()
-    silent = {1}
-    for pending, codes in ((1, 2), []), ((2, 1), ["not-serving"]), ((), ["not-serving"]):
-        assert [reason.code for reason in watch.check(RollPosition(pending)).reasons] == codes
+    paused_ids = {1}
+    for pending, expected_codes in (
+        ((1, 2), []),  # broker 1 is next
+        ((2, 1), ["not-serving"]),
+        ((), ["not-serving"]),
+    ):
+        assert [
+            reason.code for reason in watch.check(RollPosition(pending)).reasons
+        ] == expected_codes
 
 
-class SlowLink(FakeRegistry):
-    """Brokers 1 and 2 with one partition, and controller 9. Broker 2 is ``late`` for so many
-    pings."""
+class LatePingCluster(FakeRegistry):
+    """Brokers 1 and 2, which share one partition, and controller 9.
+
+    The next ``late_pings`` pings get no response.
+    """
 
     def __init__(self, clock: WorldClock) -> None:
         super().__init__([1, 2, 9])
-        self.late = 0
+        self.late_pings = 0
         nodes = {1: BROKER_1, 2: BROKER_2, 9: Broker(9, "c9", is_broker=False, is_controller=True)}
         self.watch = ClusterWatch(nodes, self, {}, clock, read_many=self.read_many)
 
-    def placement(self, *_question: object) -> Placement:
-        return Placement((Topic("orders", (Replicas((1, 2), (1, 2)),), 1),))
+    def placement(self, *_arguments: object) -> Placement:
+        return Placement(
+            topics=(
+                Topic(
+                    "orders", partitions=(Replicas(assigned=(1, 2), in_sync=(1, 2)),), min_in_sync=1
+                ),
+            )
+        )
 
     def read_many(self, ids: Collection[int], *, timeout: float = 1.0) -> dict[int, MetricsReading]:
-        self.late -= 1
-        return dict.fromkeys(ids, replace(SILENT, refusal=None) if self.late >= 0 else ANSWERS)
+        self.late_pings -= 1
+        return dict.fromkeys(
+            ids, replace(NODE_REFUSED, refusal=None) if self.late_pings >= 0 else ANSWERS
+        )
 
 
-def test_single_pause_before_a_stop_is_a_transient_reason() -> None:
-    for late, is_transient in ((1, True), (99, False)):
-        link = SlowLink(WorldClock())
-        link.late = late
-        (reason,) = reasons_not_to_stop(link.watch, [1])
-        assert (reason.code, reason.is_transient) == ("not-serving", is_transient)
+@pytest.mark.parametrize(
+    ("late_pings", "is_transient"),
+    [
+        pytest.param(1, True, id="single pause"),
+        pytest.param(99, False, id="never responds"),
+    ],
+)
+def test_single_pause_before_a_stop_is_a_transient_reason(late_pings, is_transient) -> None:
+    cluster = LatePingCluster(WorldClock())
+    cluster.late_pings = late_pings
+    (reason,) = reasons_not_to_stop(cluster.watch, [1])
+
+    assert reason.code == "not-serving"
+    assert reason.is_transient == is_transient
 
 
 def test_partitions_do_not_rely_on_a_broker_that_this_run_has_just_stopped() -> None:
-    """The cluster may still take its replicas for in sync."""
-    (reason,) = reasons_not_to_stop(SlowLink(WorldClock()).watch, [1], away=[2])
+    """The cluster may still list the stopped broker in the ISR."""
+    (reason,) = reasons_not_to_stop(LatePingCluster(WorldClock()).watch, [1], away=[2])
     assert "Waiting until broker 2 is in sync" in reason.text
 
 
-def test_other_node_that_leaves_during_a_restart_is_detected() -> None:
-    for members, restarting, in_hand_later, away in (
-        ([3], [BROKER_1], [BROKER_1], [2]),
-        ([2, 3], [BROKER_1], [BROKER_1], []),
-        ([3], [BROKER_1, BROKER_2], [BROKER_2], []),  # it came back while we looked
-        ([2], [BROKER_1], [], []),  # the next health check tells more
-        (None, [BROKER_1], [BROKER_1], []),  # what is not known is not told
-        ([], [], [BROKER_1], []),
-        ([], [BROKER_1, BROKER_2, BROKER_3], [BROKER_1], []),
-        ([2], [Broker(1, "n3")], [BROKER_1], []),  # its restart looks after a node on its host
-    ):
-        nodes = {1: BROKER_1, 2: BROKER_2, 3: BROKER_3}
-        watch = ClusterWatch(nodes, FakeRegistry(members), {}, WorldClock())
-        look = iter([restarting, in_hand_later]).__next__
-        seen = watch.observe_others(look, nodes)
-        assert [one for one, member in seen.items() if member.is_absent] == away
+@pytest.mark.parametrize(
+    ("members", "restarting_before", "restarting_after", "expected_absent"),
+    [
+        pytest.param([3], [BROKER_1], [BROKER_1], [2], id="broker 2 has left"),
+        pytest.param([2, 3], [BROKER_1], [BROKER_1], [], id="no other broker has left"),
+        pytest.param(
+            [3], [BROKER_1, BROKER_2], [BROKER_2], [], id="broker 1 came back during the request"
+        ),
+        pytest.param(
+            [2], [BROKER_1], [], [], id="the restart is over, so the next health check decides"
+        ),
+        pytest.param(None, [BROKER_1], [BROKER_1], [], id="membership is unknown"),
+        pytest.param([], [], [BROKER_1], [], id="no broker is restarting"),
+        pytest.param(
+            [], [BROKER_1, BROKER_2, BROKER_3], [BROKER_1], [], id="all brokers are restarting"
+        ),
+        pytest.param(
+            [2], [Broker(1, "n3")], [BROKER_1], [], id="the restart itself checks nodes on its host"
+        ),
+    ],
+)
+def test_other_node_that_leaves_during_a_restart_is_detected(
+    members, restarting_before, restarting_after, expected_absent
+) -> None:
+    nodes = {1: BROKER_1, 2: BROKER_2, 3: BROKER_3}
+    watch = ClusterWatch(nodes, FakeRegistry(members=members), {}, WorldClock())
+    # The watch looks up which brokers are restarting before and after it queries the registry.
+    lookups = [restarting_before, restarting_after]
+
+    memberships = watch.observe_others(restarting=lambda: lookups.pop(0), nodes=nodes)
+    absent_ids = [broker_id for broker_id, member in memberships.items() if member.is_absent]
+
+    assert absent_ids == expected_absent
 
 
 def test_new_topic_blocks_a_stop_if_availability_is_required() -> None:
     registry: Any = FakeRegistry()
-    registry.placement = lambda *_: Placement((Topic("audit", (Replicas((1,), (1,)),), 1),))
+    registry.placement = lambda *_: Placement(
+        topics=(Topic("audit", partitions=(Replicas(assigned=(1,), in_sync=(1,)),), min_in_sync=1),)
+    )
     watch = make_watch(FakeMetricsSource(ANSWERS), registry)
     assert not reasons_not_to_stop(watch, [1])
+
     watch.availability = AvailabilityRule(is_required=True)
     assert [reason.code for reason in reasons_not_to_stop(watch, [1])] == ["topics-unavailable"]

@@ -1,5 +1,7 @@
-"""What all sources of metrics have in common, mostly over real sockets: no redirect is followed,
-no answer is too long or too late, and no password goes where it should not."""
+"""HTTP behaviour that all metrics sources share, mostly tested over real sockets.
+
+Redirects are not followed, responses have size and time limits, and passwords do not leak.
+"""
 
 import io
 import socket
@@ -22,7 +24,7 @@ from tests.support.fakes.common import FakeClock
 from tests.support.fakes.http import FakeServer, Reply, Request
 from tests.support.fakes.sockets import listening, read_http_request
 
-ACCESS = MetricsAccess(9090, "jmxproxy/localhost:9099", 30)
+ACCESS = MetricsAccess(port=9090, prefix="jmxproxy/localhost:9099", timeout=30)
 WITH_PASSWORDS = replace(
     ACCESS,
     login=Login("--jmxproxy-user", "me", Secret("hunter2")),
@@ -31,61 +33,68 @@ WITH_PASSWORDS = replace(
 
 
 @contextmanager
-def serving(answer: bytes) -> Iterator[tuple[int, list[bytes]]]:
-    """Answer every request with the same; yield the port and what was asked."""
-    asked: list[bytes] = []
+def keep_alive_server(response: bytes) -> Iterator[tuple[int, list[bytes]]]:
+    """Send the same response to every request. Yield the port and the list of requests."""
+    requests: list[bytes] = []
 
     def serve(connection: socket.socket) -> None:
         with connection, suppress(OSError):
             while request := read_http_request(connection):
-                asked.append(request)
-                connection.sendall(answer)
+                requests.append(request)
+                connection.sendall(response)
 
     with listening(serve) as port:
-        yield port, asked
+        yield port, requests
 
 
 @contextmanager
-def serving_once(answer: bytes) -> Iterator[int]:
-    """Answer each connection with the same, and close it."""
+def closing_server(response: bytes) -> Iterator[int]:
+    """Send the response once on each connection, and then close the connection."""
 
     def serve(connection: socket.socket) -> None:
         with connection, suppress(OSError):
             read_http_request(connection)
-            connection.sendall(answer)
+            connection.sendall(response)
 
     with listening(serve) as port:
         yield port
 
 
-def read(port: int, access: MetricsAccess = ACCESS) -> MetricsReading:
+def read_metrics(port: int, access: MetricsAccess = ACCESS) -> MetricsReading:
     return JmxProxy("127.0.0.1", replace(access, port=port), Clock()).read()
 
 
 def test_metrics_to_read_depend_on_the_node_role() -> None:
-    broker, controller = Broker(1, "n1"), Broker(2, "n2", is_broker=False, is_controller=True)
-    for node, has_quorum, asked in (
-        (broker, False, names.OF_CONTROLLING_BROKER),  # with ZooKeeper, each may be the controller
+    broker = Broker(1, "n1")
+    controller = Broker(2, "n2", is_broker=False, is_controller=True)
+    for node, has_quorum, expected_mbeans in (
+        # With ZooKeeper, any broker may be the controller.
+        (broker, False, names.OF_CONTROLLING_BROKER),
         (broker, True, names.OF_KRAFT),
         (replace(broker, is_controller=True), True, names.OF_COMBINED),
         (controller, True, names.OF_CONTROLLER),
     ):
-        assert names.metrics_to_read(node, has_quorum) == asked
+        assert names.metrics_to_read(node, has_quorum) == expected_mbeans
 
 
 def test_no_redirect_is_followed_and_no_proxy_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
-    with serving(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1") as (elsewhere, asked_elsewhere):
-        monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{elsewhere}")
-        there = f"http://127.0.0.2:{elsewhere}/".encode()
-        answer = b"HTTP/1.1 307 Moved\r\nLocation: %s\r\nContent-Length: 0\r\n\r\n" % there
-        with serving(answer) as (port, asked):
-            found = read(port, WITH_PASSWORDS)
-    assert "returned HTTP status 307" in found.reason
-    assert asked and asked_elsewhere == []
+    with keep_alive_server(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1") as (
+        other_port,
+        other_requests,
+    ):
+        monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{other_port}")
+        redirect_url = f"http://127.0.0.2:{other_port}/".encode()
+        response = b"HTTP/1.1 307 Moved\r\nLocation: %s\r\nContent-Length: 0\r\n\r\n" % redirect_url
+        with keep_alive_server(response) as (port, requests):
+            reading = read_metrics(port, WITH_PASSWORDS)
+
+    assert "returned HTTP status 307" in reading.reason
+    assert requests
+    assert other_requests == []
 
 
 def test_connection_is_reused_and_replaced_when_the_server_drops_it() -> None:
-    """It takes each fourth request, and does not answer."""
+    """The server responds to three requests per connection, and disconnects on the fourth."""
     connections: list[socket.socket] = []
 
     def serve(connection: socket.socket) -> None:
@@ -97,130 +106,185 @@ def test_connection_is_reused_and_replaced_when_the_server_drops_it() -> None:
             read_http_request(connection)
 
     with listening(serve) as port:
-        found = read(port, WITH_PASSWORDS)
-    assert found.metrics == Metrics(3, 3, 3, 3)
-    assert len(connections) == 3  # for 9 requests
+        reading = read_metrics(port, WITH_PASSWORDS)
+
+    assert reading.metrics == Metrics(
+        state=3, under_replicated=3, offline_partitions=3, active_controllers=3
+    )
+    assert len(connections) == 3  # the reading takes nine requests
 
 
 def test_failure_reason_contains_no_password() -> None:
-    with serving(b"HTTP/1.1 500 hunter2\r\nContent-Length: 7\r\n\r\nhunter2") as (port, asked):
-        found = read(port, WITH_PASSWORDS)
-    assert "hunter" not in f"{found}" and b"Basic bWU6aHVudGVyMg==" in b"".join(asked)
-    broken = replace(ACCESS, login=Login("--jmxproxy-user", "me", Secret("hunter2\udcff")))
-    found = read(port, broken)  # no header can hold it
-    assert "sent an unreadable response (UnicodeEncodeError)" in found.reason
-    assert "hunter" not in f"{found}" and not found.is_refused
-
-
-def test_missing_or_malformed_response_is_a_reason() -> None:
-    for answer, said in (
-        (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n1", "did not respond within 0.1 s"),
-        (b"", "did not respond within 0.1 s"),
-        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nx\r\n", "127.0.0.1:"),
-        (b"SSH-2.0-OpenSSH_9.2\r\n", "127.0.0.1:"),
+    with keep_alive_server(b"HTTP/1.1 500 hunter2\r\nContent-Length: 7\r\n\r\nhunter2") as (
+        port,
+        requests,
     ):
-        with serving(answer) as (port, _):
-            found = read(port, replace(ACCESS, timeout=0.1))
-        assert found.metrics is None and not found.is_refused
-        assert said in found.reason and found.reason.isprintable()
-    with serving_once(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n1") as port:
-        assert "its response is truncated" in read(port).reason
+        reading = read_metrics(port, WITH_PASSWORDS)
+    assert "hunter" not in f"{reading}"
+    assert b"Basic bWU6aHVudGVyMg==" in b"".join(requests)
+
+    unencodable_access = replace(
+        ACCESS, login=Login("--jmxproxy-user", "me", Secret("hunter2\udcff"))
+    )
+    reading = read_metrics(port, unencodable_access)  # this password cannot be encoded in a header
+    assert "sent an unreadable response (UnicodeEncodeError)" in reading.reason
+    assert "hunter" not in f"{reading}"
+    assert not reading.is_refused
 
 
-class Slow(FakeServer):
-    """Has the same answer to everything, after some s."""
+@pytest.mark.parametrize(
+    ("response", "expected_reason"),
+    [
+        pytest.param(
+            b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n1",
+            "did not respond within 0.1 s",
+            id="incomplete body",
+        ),
+        pytest.param(b"", "did not respond within 0.1 s", id="no response"),
+        pytest.param(
+            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nx\r\n",
+            "127.0.0.1:",
+            id="invalid chunk size",
+        ),
+        pytest.param(b"SSH-2.0-OpenSSH_9.2\r\n", "127.0.0.1:", id="not HTTP"),
+    ],
+)
+def test_missing_or_malformed_response_is_reported(response, expected_reason) -> None:
+    with keep_alive_server(response) as (port, _):
+        reading = read_metrics(port, replace(ACCESS, timeout=0.1))
 
-    def __init__(self, clock: FakeClock, reply: Reply, seconds: float = 0) -> None:
+    assert reading.metrics is None
+    assert not reading.is_refused
+    assert expected_reason in reading.reason
+    assert reading.reason.isprintable()
+
+
+def test_truncated_response_is_reported() -> None:
+    with closing_server(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n1") as port:
+        assert "its response is truncated" in read_metrics(port).reason
+
+
+class SlowServer(FakeServer):
+    """A server that sends the same reply to every request after ``delay_s``."""
+
+    def __init__(self, clock: FakeClock, reply: Reply, delay_s: float = 0) -> None:
         super().__init__()
-        self.clock, self.reply, self.seconds = clock, reply, seconds
+        self.clock = clock
+        self.reply = reply
+        self.delay_s = delay_s
 
     def answer(self, request: Request) -> Reply:
-        self.clock.sleep(self.seconds)
+        self.clock.sleep(self.delay_s)
         return self.reply
 
 
-class Endless(io.BytesIO):
-    """An answer without an end, of which a piece takes some s."""
+class EndlessBody(io.BytesIO):
+    """A response body that never ends. Each read takes ``delay_s``."""
 
-    def __init__(self, clock: FakeClock, seconds: float) -> None:
+    def __init__(self, clock: FakeClock, delay_s: float) -> None:
         super().__init__()
-        self.clock, self.seconds = clock, seconds
+        self.clock = clock
+        self.delay_s = delay_s
 
     def read(self, size: int | None = -1) -> bytes:
-        self.clock.sleep(self.seconds)
+        self.clock.sleep(self.delay_s)
         return b"metric 1\n" * ((size or 0) // 9)
 
 
 def test_requests_of_one_reading_share_one_timeout() -> None:
     clock = FakeClock()
-    server = Slow(clock, Reply(1), 9)
-    found = JmxProxy("n1", ACCESS, clock, connect=server.connect).read()
-    assert "did not respond within 30 s" in found.reason and len(server.requests) == 4
+    server = SlowServer(clock, Reply(1), delay_s=9)
+    reading = JmxProxy("n1", ACCESS, clock, connect=server.connect).read()
+
+    assert "did not respond within 30 s" in reading.reason
+    assert len(server.requests) == 4
 
 
-LONG = b"x" * 300
+PADDING = b"x" * 300
 
 
 @pytest.mark.parametrize(
-    "answer",
-    {
-        "status line": b"HTTP/1.1 200 " + LONG,
-        "headers": b"HTTP/1.1 200 OK\r\n" + b"A: b\r\n" * 50,
-        "answers before the answer": b"HTTP/1.1 100 Continue\r\n\r\n" * 12,
-        "size of a chunk": b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1;" + LONG,
-        "small chunks": b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
-        + b"1\r\n1\r\n" * 50,
-        "body": b"HTTP/1.1 200 OK\r\n\r\n" + LONG,
-    }.items(),
-    ids=lambda one: one[0],
+    "response",
+    [
+        pytest.param(b"HTTP/1.1 200 " + PADDING, id="status line"),
+        pytest.param(b"HTTP/1.1 200 OK\r\n" + b"A: b\r\n" * 50, id="headers"),
+        pytest.param(b"HTTP/1.1 100 Continue\r\n\r\n" * 12, id="interim responses"),
+        pytest.param(
+            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1;" + PADDING, id="chunk size"
+        ),
+        pytest.param(
+            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + b"1\r\n1\r\n" * 50,
+            id="small chunks",
+        ),
+        pytest.param(b"HTTP/1.1 200 OK\r\n\r\n" + PADDING, id="body"),
+    ],
 )
-def test_trickling_response_times_out(answer: tuple[str, bytes]) -> None:
-    sent: list[int] = []
+def test_trickling_response_times_out(response: bytes) -> None:
+    sent_bytes: list[int] = []
 
     def trickle(connection: socket.socket) -> None:
         with connection, suppress(OSError):
             read_http_request(connection)
-            for byte in answer[1]:
+            for byte in response:
                 connection.sendall(bytes([byte]))
-                sent.append(byte)
+                sent_bytes.append(byte)
                 time.sleep(0.01)
 
     with listening(trickle) as port:
-        found = read(port, replace(ACCESS, timeout=0.2))
-    assert "did not respond within 0.2 s" in found.reason
-    assert len(sent) < 100  # of 300, each of which was in time
+        reading = read_metrics(port, replace(ACCESS, timeout=0.2))
+
+    assert "did not respond within 0.2 s" in reading.reason
+    # The client gave up long before all 300 bytes were sent, although no single byte was late.
+    assert len(sent_bytes) < 100
 
 
 def test_response_too_large_to_parse_is_rejected() -> None:
-    """JSON holds up all threads: 12 MB take 2 s."""
-    half, name = MAX_PARSED // 2, b"kafka_server_kafkaserver_brokerstate"
+    """Parsing JSON blocks all threads, and takes 2 s for 12 MB."""
+    half_limit = MAX_PARSED // 2
+    metric_name = b"kafka_server_kafkaserver_brokerstate"
     head = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"
-    for source, body, said in (
-        (JmxProxy, b"[" + b"1," * half + b"1]", "sent more than 1048576 bytes"),
-        (Prometheus, (name + b" 3.0\n") * (half // 10), "sent more than 1048576 bytes"),
-        (Prometheus, b"x" * 3 * half, "a response line exceeds 1048576 bytes"),
+    for source_class, body, expected_reason in (
+        (JmxProxy, b"[" + b"1," * half_limit + b"1]", "sent more than 1048576 bytes"),
+        (
+            Prometheus,
+            (metric_name + b" 3.0\n") * (half_limit // 10),
+            "sent more than 1048576 bytes",
+        ),
+        (Prometheus, b"x" * 3 * half_limit, "a response line exceeds 1048576 bytes"),
     ):
-        with serving_once(head + body) as port:
+        with closing_server(head + body) as port:
             access = replace(ACCESS, port=port)
-            assert said in source("127.0.0.1", access, Clock()).read().reason
+            assert expected_reason in source_class("127.0.0.1", access, Clock()).read().reason
 
 
 def test_metrics_of_a_large_cluster_are_read() -> None:
-    """The exporter says 3 MB about 2,000 partitions, and 41 MB about 40,000."""
-    other = b'kafka_log_log_size{topic="orders-%d",partition="7",} 1.234567E9\n'
-    body = b"".join(other % number for number in range(100_000))
-    state = b'kafka_server_KafkaServer_Value{name="BrokerState",} 3.0\n'
-    with serving_once(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n" + body + state) as port:
-        found = Prometheus("127.0.0.1", replace(ACCESS, port=port), Clock(), names.OF_KRAFT).read()
-    assert len(body) > 5_000_000 and found.metrics == Metrics(3), found.reason
+    """A real exporter sends 3 MB for 2,000 partitions, and 41 MB for 40,000."""
+    unrelated_series = b'kafka_log_log_size{topic="orders-%d",partition="7",} 1.234567E9\n'
+    body = b"".join(unrelated_series % number for number in range(100_000))
+    state_series = b'kafka_server_KafkaServer_Value{name="BrokerState",} 3.0\n'
+    with closing_server(
+        b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n" + body + state_series
+    ) as port:
+        reading = Prometheus(
+            "127.0.0.1", replace(ACCESS, port=port), Clock(), names.OF_KRAFT
+        ).read()
+
+    assert len(body) > 5_000_000, reading.reason
+    assert reading.metrics == Metrics(state=3), reading.reason
 
 
-def test_response_has_a_total_time_limit_and_a_size_limit() -> None:
-    for seconds, said in (
-        (10, "within 30 s"),
-        (0, f"more than {MAX_RESPONSE} bytes in one response"),
-    ):
-        clock = FakeClock()
-        server = Slow(clock, Reply(Endless(clock, seconds)))
-        found = Prometheus("n1", ACCESS, clock, connect=server.connect).read()
-        assert said in found.reason and clock.now() <= 1000 + 40
+@pytest.mark.parametrize(
+    ("delay_s", "expected_reason"),
+    [
+        pytest.param(10, "within 30 s", id="time limit"),
+        pytest.param(0, f"more than {MAX_RESPONSE} bytes in one response", id="size limit"),
+    ],
+)
+def test_response_has_a_total_time_limit_and_a_size_limit(delay_s, expected_reason) -> None:
+    clock = FakeClock()
+    started_at = clock.now()
+    server = SlowServer(clock, Reply(EndlessBody(clock, delay_s)))
+    reading = Prometheus("n1", ACCESS, clock, connect=server.connect).read()
+
+    assert expected_reason in reading.reason
+    assert clock.now() <= started_at + 40  # the 30 s timeout, plus one more read

@@ -1,3 +1,5 @@
+"""Readings without a metrics source, which come from pings and from the host's process."""
+
 from collections.abc import Collection
 
 from kafka_rolling_restart.metrics.base import NoMetrics, read_all
@@ -7,40 +9,76 @@ from kafka_rolling_restart.model.membership import ListenerStatus
 from tests.simulation.clock import WorldClock
 from tests.support.fakes.common import NO_METRICS
 
-REFUSED = ListenerStatus(False, refused=True, reason="Connection refused")
+REFUSED = ListenerStatus(serves=False, refused=True, reason="Connection refused")
 
 
 def test_reading_without_metrics_has_only_the_listener_status() -> None:
     clock = WorldClock()
-    questions = []
+    pings = []
 
-    def ask(ids: Collection[int], timeout: float) -> dict[int, ListenerStatus]:
-        questions.append((list(ids), timeout))
+    def ping(ids: Collection[int], timeout: float) -> dict[int, ListenerStatus]:
+        pings.append((list(ids), timeout))
         clock.sleep(0.3)
-        return {1: ListenerStatus(True), 2: REFUSED, 3: ListenerStatus(False, reason="timed out")}
+        return {
+            1: ListenerStatus(serves=True),
+            2: REFUSED,
+            3: ListenerStatus(serves=False, reason="timed out"),
+        }
 
-    found = read_all([1, 2, 3], ask, clock, 5.0)
-    assert questions == [([1, 2, 3], 5.0)]
-    assert [one.metrics for one in found.values()] == [Metrics(RUNNING), None, None]
-    assert [one.is_refused for one in found.values()] == [False, True, False]
-    assert [one.reason for one in found.values()] == ["", "Connection refused", "timed out"]
-    sample = found[1]
-    assert not sample.shows_process and not sample.shows_metrics and sample.jvm is None
-    assert (sample.asked_at, sample.answered_at, sample.max_age) == (1000.0, 1000.3, 0.0)
-    alone = NoMetrics(1, ask, WorldClock(), 5.0)
-    assert alone.read().metrics == sample.metrics and not alone.shows_process
+    readings = read_all([1, 2, 3], ping, clock, timeout=5.0)
+    assert pings == [([1, 2, 3], 5.0)]
+    assert [reading.metrics for reading in readings.values()] == [
+        Metrics(state=RUNNING),
+        None,
+        None,
+    ]
+    assert [reading.is_refused for reading in readings.values()] == [False, True, False]
+    assert [reading.reason for reading in readings.values()] == [
+        "",
+        "Connection refused",
+        "timed out",
+    ]
+
+    reading = readings[1]
+    assert not reading.shows_process
+    assert not reading.shows_metrics
+    assert reading.jvm is None
+    assert reading.asked_at == 1000.0
+    assert reading.answered_at == 1000.3
+    assert reading.max_age == 0.0
+
+    single_source = NoMetrics(1, ping, WorldClock(), timeout=5.0)
+    assert single_source.read().metrics == reading.metrics
+    assert not single_source.shows_process
+
+
+def test_ping_is_always_fresh_but_a_failed_metrics_reading_is_not() -> None:
+    freshness = Freshness()
+    ping_reading = MetricsReading(asked_at=100, answered_at=100, **NO_METRICS)
+    freshness.count({2: ping_reading})
+    failed_reading = MetricsReading(asked_at=100, answered_at=100)
+
+    assert freshness.moved_on(broker_id=2, reading=ping_reading)
+    assert not freshness.moved_on(broker_id=3, reading=failed_reading)
 
 
 def test_host_process_reading_is_fresh_only_once() -> None:
     freshness = Freshness()
-    kept_by_nobody = MetricsReading(100, 100, **NO_METRICS)
-    freshness.count({2: kept_by_nobody})
-    assert freshness.moved_on(2, kept_by_nobody) and not freshness.moved_on(
-        3, MetricsReading(100, 100)
+    reading = MetricsReading(
+        asked_at=100,
+        answered_at=100,
+        jvm=Jvm(start_ms=5, uptime_ms=1000, pid=7, identity="a"),
+        **NO_METRICS,
     )
-    sample = MetricsReading(100, 100, jvm=Jvm(5, 1000, 7, identity="a"), **NO_METRICS)
-    assert freshness.moved_on(1, sample)
-    freshness.count({1: sample})
-    assert not freshness.moved_on(1, sample)
-    later = MetricsReading(101, 101, jvm=Jvm(5, 2000, 7, identity="a"), **NO_METRICS)
-    assert freshness.moved_on(1, later)
+    assert freshness.moved_on(broker_id=1, reading=reading)
+
+    freshness.count({1: reading})
+    assert not freshness.moved_on(broker_id=1, reading=reading)
+
+    later_reading = MetricsReading(
+        asked_at=101,
+        answered_at=101,
+        jvm=Jvm(start_ms=5, uptime_ms=2000, pid=7, identity="a"),
+        **NO_METRICS,
+    )
+    assert freshness.moved_on(broker_id=1, reading=later_reading)

@@ -1,4 +1,4 @@
-"""What each source of metrics makes of the same node, and of the same failures."""
+"""Every metrics source reports the same values and failures for the same node."""
 
 from typing import Any
 
@@ -17,62 +17,114 @@ from tests.support.fakes import jmxproxy, jolokia, prometheus
 from tests.support.fakes.common import FakeClock
 from tests.support.fakes.http import REFUSED, Reply
 
-LAG = "kafka.controller:type=KafkaController,name=LastAppliedRecordLagMs/Value"
-ITS_LAG = "kafka.server:type=broker-metadata-metrics/last-applied-record-lag-ms"
-# the MBean of each number, and its series
-NAMES = {
+CONTROLLER_LAG = "kafka.controller:type=KafkaController,name=LastAppliedRecordLagMs/Value"
+BROKER_LAG = "kafka.server:type=broker-metadata-metrics/last-applied-record-lag-ms"
+# For each metric, its MBean attribute and its Prometheus series.
+METRIC_NAMES = {
     "state": (jolokia.STATE, "kafka_server_kafkaserver_brokerstate"),
-    "behind": (jolokia.URP, "kafka_server_replicamanager_underreplicatedpartitions"),
+    "under_replicated": (jolokia.URP, "kafka_server_replicamanager_underreplicatedpartitions"),
     "offline": (jolokia.OFFLINE, "kafka_controller_kafkacontroller_offlinepartitionscount"),
     "active": (jolokia.CONTROLLERS, "kafka_controller_kafkacontroller_activecontrollercount"),
-    "lag": (LAG, prometheus.LAG),
-    "its lag": (ITS_LAG, "kafka_server_broker_metadata_metrics_last_applied_record_lag_ms"),
+    "controller_lag": (CONTROLLER_LAG, prometheus.LAG),
+    "broker_lag": (BROKER_LAG, "kafka_server_broker_metadata_metrics_last_applied_record_lag_ms"),
 }
-SOUND = {"state": 3.0, "behind": 6.0, "offline": 0.0, "active": 1.0}
+HEALTHY_VALUES = {"state": 3.0, "under_replicated": 6.0, "offline": 0.0, "active": 1.0}
 MISSING = Reply(status=404)
 
 
-def read(
-    source: str, asked: NodeMBeans, values: dict[str, float], reply: Any = None
+def read_metrics(
+    source: str, node_mbeans: NodeMBeans, values: dict[str, float], reply: Any = None
 ) -> MetricsReading:
-    """Read a node that has these numbers and no others, or gives one ``reply`` to everything."""
+    """Read a node that exposes only these metrics, or that sends ``reply`` to every request."""
     if source == "prometheus":
-        lines = [f"{NAMES[name][1]} {value}" for name, value in values.items()]
+        lines = [f"{METRIC_NAMES[name][1]} {value}" for name, value in values.items()]
         exporter = prometheus.FakeExporter("\n".join(lines), [reply] * 2 if reply else ())
-        return prometheus.source_of(exporter, asked=asked).read()
-    mbeans = {NAMES[name][0]: values.get(name, MISSING) for name in NAMES}
+        return prometheus.source_of(exporter, asked=node_mbeans).read()
+    mbeans = {METRIC_NAMES[name][0]: values.get(name, MISSING) for name in METRIC_NAMES}
     if source == "jolokia":
-        return jolokia.source_of(jolokia.FakeJolokia(mbeans, reply=reply), asked).read()
+        return jolokia.source_of(jolokia.FakeJolokia(mbeans, reply=reply), node_mbeans).read()
     proxy = jmxproxy.FakeJmxProxy(mbeans)
     if reply:
         proxy.answers = dict.fromkeys(proxy.answers, reply)
     access = jmxproxy.ACCESS
-    return JmxProxy("n1", access, FakeClock(), asked, proxy.connect).read()
+    return JmxProxy("n1", access, FakeClock(), node_mbeans, proxy.connect).read()
 
 
 @pytest.mark.parametrize("source", ["jmxproxy", "jolokia", "prometheus"])
-def test_every_source_reads_the_metrics_of_the_node_role(source: str) -> None:
-    """What is missing is unknown, and never 0."""
-    for asked, values, metrics in (
-        (OF_CONTROLLING_BROKER, SOUND, Metrics(3, 6, 0, 1)),
-        (OF_KRAFT, {"state": 3.0, "behind": 6.0}, Metrics(3, 6)),
-        (OF_CONTROLLER, {"offline": 0.0, "active": 1.0, "lag": 400.0}, Metrics(3, None, 0, 1, 400)),
-        (OF_COMBINED, {**SOUND, "lag": 400.0, "its lag": 30.0}, Metrics(3, 6, 0, 1, 30)),
-        (OF_CONTROLLING_BROKER, {"behind": 6.0, "offline": 0.0, "active": 1.0}, None),
-        (OF_CONTROLLER, {"offline": 0.0}, None),  # a broker is at this address, or nothing of Kafka
-    ):
-        found = read(source, asked, values)
-        assert found.metrics == metrics and bool(found.reason) is (metrics is None), asked
+@pytest.mark.parametrize(
+    ("node_mbeans", "values", "expected_metrics"),
+    [
+        pytest.param(
+            OF_CONTROLLING_BROKER,
+            HEALTHY_VALUES,
+            Metrics(state=3, under_replicated=6, offline_partitions=0, active_controllers=1),
+            id="ZooKeeper broker",
+        ),
+        pytest.param(
+            OF_KRAFT,
+            {"state": 3.0, "under_replicated": 6.0},
+            Metrics(state=3, under_replicated=6),
+            id="KRaft broker",
+        ),
+        pytest.param(
+            OF_CONTROLLER,
+            {"offline": 0.0, "active": 1.0, "controller_lag": 400.0},
+            Metrics(
+                state=3,
+                under_replicated=None,
+                offline_partitions=0,
+                active_controllers=1,
+                metadata_lag_ms=400,
+            ),
+            id="controller",
+        ),
+        pytest.param(
+            OF_COMBINED,
+            {**HEALTHY_VALUES, "controller_lag": 400.0, "broker_lag": 30.0},
+            Metrics(
+                state=3,
+                under_replicated=6,
+                offline_partitions=0,
+                active_controllers=1,
+                metadata_lag_ms=30,
+            ),
+            id="combined node",
+        ),
+        pytest.param(
+            OF_CONTROLLING_BROKER,
+            {"under_replicated": 6.0, "offline": 0.0, "active": 1.0},
+            None,
+            id="no broker state",
+        ),
+        pytest.param(OF_CONTROLLER, {"offline": 0.0}, None, id="the address is not a controller"),
+    ],
+)
+def test_every_source_reads_the_metrics_of_the_node_role(
+    source: str, node_mbeans, values, expected_metrics
+) -> None:
+    """A missing metric is unknown. It is never treated as 0."""
+    reading = read_metrics(source, node_mbeans, values)
+    assert reading.metrics == expected_metrics
+    assert bool(reading.reason) is (expected_metrics is None)
 
 
 @pytest.mark.parametrize("source", ["jmxproxy", "jolokia", "prometheus"])
-def test_failed_request_has_a_reason_and_advice(source: str) -> None:
-    for reply, said in (
-        (Reply(status=503), "returned HTTP status 503"),
-        (Reply(b"", 401, {"WWW-Authenticate": "Basic"}), f"HTTP credentials: pass --{source}-user"),
-        (REFUSED, "Connection refused"),
-    ):
-        found = read(source, OF_CONTROLLING_BROKER, SOUND, reply)
-        assert found.metrics is None and said in found.reason
-        assert found.advice.startswith("Try: curl -i http://n1:")
-        assert (found.refusal is Refusal.SOURCE) is (reply is REFUSED)
+@pytest.mark.parametrize(
+    ("reply", "expected_reason"),
+    [
+        pytest.param(Reply(status=503), "returned HTTP status 503", id="server error"),
+        pytest.param(
+            Reply(b"", status=401, headers={"WWW-Authenticate": "Basic"}),
+            "HTTP credentials: pass --{source}-user",
+            id="no credentials",
+        ),
+        pytest.param(REFUSED, "Connection refused", id="closed port"),
+    ],
+)
+def test_failed_request_has_a_reason_and_advice(source: str, reply, expected_reason) -> None:
+    reading = read_metrics(source, OF_CONTROLLING_BROKER, HEALTHY_VALUES, reply)
+
+    assert reading.metrics is None
+    assert expected_reason.format(source=source) in reading.reason
+    assert reading.advice.startswith("Try: curl -i http://n1:")
+    assert (reading.refusal is Refusal.SOURCE) is (reply is REFUSED)

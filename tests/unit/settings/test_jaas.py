@@ -11,7 +11,7 @@ from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.jaas import LoginModule, parse_jaas
 from kafka_rolling_restart.settings.paths import TEXT_LIMIT
 
-GAPS = (" ", "\t", "\n", "\x01", " // a='\n", '/* ; " */', " / x\r")
+TOKEN_SEPARATORS = (" ", "\t", "\n", "\x01", " // a='\n", '/* ; " */', " / x\r")
 
 
 @pytest.mark.parametrize(
@@ -38,8 +38,16 @@ def test_comments_quotes_and_escapes_follow_kafka(text: str, value: str) -> None
 @pytest.mark.parametrize(
     "text",
     [
-        *("", "// M required;", "M;", "M required", "M required;;", "M required; N required;"),
-        *("M required p;", "M required p=;", "M required p=a=b;", 'M required p="a;'),
+        "",
+        "// M required;",
+        "M;",
+        "M required",
+        "M required;;",
+        "M required; N required;",
+        "M required p;",
+        "M required p=;",
+        "M required p=a=b;",
+        'M required p="a;',
         "M required p=“a”;".encode().decode("iso-8859-1"),
     ],
 )
@@ -47,10 +55,10 @@ def test_anything_but_one_complete_entry_is_rejected(text: str) -> None:
     assert parse_jaas(text) is None
 
 
-@pytest.mark.parametrize("piece", ["a", '"', "\\", "/*", "'\\", "a=b ", " "])
-def test_input_as_large_as_the_file_limit_is_handled(piece: str) -> None:
+@pytest.mark.parametrize("fragment", ["a", '"', "\\", "/*", "'\\", "a=b ", " "])
+def test_input_as_large_as_the_file_limit_is_handled(fragment: str) -> None:
     """A quadratic parser would not finish."""
-    assert parse_jaas("M required " + piece * (TEXT_LIMIT // len(piece))) is None
+    assert parse_jaas("M required " + fragment * (TEXT_LIMIT // len(fragment))) is None
 
 
 def test_any_value_survives_quoting_with_comments_between_the_tokens() -> None:
@@ -60,16 +68,19 @@ def test_any_value_survives_quoting_with_comments_between_the_tokens() -> None:
         quote = rng.choice("'\"")
         escaped = value.replace("\\", "\\\\").replace(quote, f"\\{quote}")
         tokens = ["M", "required", "p", "=", f"{quote}{escaped}{quote}", ";"]
-        text = "".join(token + rng.choice(GAPS) for token in tokens)
+        text = "".join(token + rng.choice(TOKEN_SEPARATORS) for token in tokens)
         assert parse_jaas(text) == LoginModule("M", {"p": value}), text
 
 
 def test_any_input_gives_credentials_or_a_usage_error_without_the_password(tmp_path: Path) -> None:
-    rng, file = random.Random(2), tmp_path / "client.properties"
-    noise = [*GAPS, *"\"'\\=;/*\0\x9cé\ud800", "/*", "\\777", ""]
+    rng = random.Random(2)
+    file = tmp_path / "client.properties"
+    noise = [*TOKEN_SEPARATORS, *"\"'\\=;/*\0\x9cé\ud800", "/*", "\\777", ""]
     outcomes: Counter[str] = Counter()
     for _ in range(1000):
         characters = list('PlainLoginModule required username="a" password="hunter2";')
+
+        # Insert noise, or replace a character with noise, at one to three random positions.
         for _ in range(rng.randrange(1, 4)):
             start = rng.randrange(len(characters) + 1)
             characters[start : start + rng.randrange(2)] = rng.choice(noise)
@@ -80,9 +91,14 @@ def test_any_input_gives_credentials_or_a_usage_error_without_the_password(tmp_p
         try:
             login = read_client_properties(str(file)).login
         except UsageError as error:
-            assert "hunter" not in str(error) and "\n" not in str(error), characters
+            assert "hunter" not in str(error), characters
+            assert "\n" not in str(error), characters
             outcomes["refused"] += 1
         else:
-            assert login is not None and login.user and login.password.reveal(), characters
+            assert login is not None, characters
+            assert login.user, characters
+            assert login.password.reveal(), characters
             outcomes["accepted"] += 1
+
+    # The random inputs must exercise both outcomes.
     assert min(outcomes["accepted"], outcomes["refused"]) > 20

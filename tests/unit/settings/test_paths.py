@@ -1,4 +1,4 @@
-"""Reading the files that an operator names."""
+"""Reading the files that an operator specifies, up to a size limit."""
 
 import os
 import subprocess
@@ -16,6 +16,7 @@ def test_a_file_at_the_limit_is_read_and_one_more_byte_is_refused(tmp_path):
     path = tmp_path / "file"
     path.write_bytes(b"x" * MIB)
     assert read_limited(path, MIB, code="some-code") == b"x" * MIB
+
     with pytest.raises(UsageError, match=f"^{path}: the file exceeds the") as error:
         read_limited(path, MIB - 1, code="some-code")
     assert error.value.code == "some-code"
@@ -34,7 +35,7 @@ def test_a_pipe_is_read():
         assert read_limited(Path(f"/dev/fd/{reader}"), MIB, code="some-code") == b"content"
 
 
-WITHOUT_MEMFD = """
+SCRIPT_WITHOUT_MEMFD = """
 import os, sys
 vars(os).pop("memfd_create", None)
 from kafka_rolling_restart.output.notify import call_command
@@ -48,7 +49,7 @@ def test_keys_and_notifications_work_in_a_python_without_memfd_create(tmp_path):
     command = [
         sys.executable,
         "-c",
-        WITHOUT_MEMFD,
+        SCRIPT_WITHOUT_MEMFD,
         str(CertificateAuthority(tmp_path).issue("client")),
     ]
     assert subprocess.check_output(command, text=True) == "True\nevent\n"

@@ -1,4 +1,4 @@
-"""Where passwords come from, and that nothing shows them."""
+"""Where passwords come from, and how they are kept out of all output."""
 
 from collections.abc import Callable
 
@@ -7,11 +7,11 @@ import pytest
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.secret import PREFIX, Secret, Secrets, Trial
 
-NOT_UTF_8 = "hunter2\udcff"  # as os.environ has a byte that is not UTF-8
+NOT_UTF_8 = "hunter2\udcff"  # os.environ represents an invalid byte as a surrogate
 
 
-def asking(answer: str) -> Callable[[str], str]:
-    return lambda prompt: f"{prompt}{answer}"
+def echo_prompt_with(suffix: str) -> Callable[[str], str]:
+    return lambda prompt: f"{prompt}{suffix}"
 
 
 def test_only_reveal_exposes_a_secret() -> None:
@@ -21,47 +21,60 @@ def test_only_reveal_exposes_a_secret() -> None:
 
 
 def test_passwords_are_removed_from_the_environment_or_prompted_for() -> None:
-    """Tasks and their programs would inherit them, also those that nothing wants."""
-    of_tasks = {"MY_PASSWORD": "b", f"{PREFIX}VAULT_PASSWORD": "a"}
-    environ = {f"{PREFIX}SSH_PASSWORD": "a", f"{PREFIX}KEY_PASSPHRASE": "b", **of_tasks}
+    """Tasks and their child processes would otherwise inherit them, even the unused ones."""
+    task_variables = {"MY_PASSWORD": "b", f"{PREFIX}VAULT_PASSWORD": "a"}
+    environ = {f"{PREFIX}SSH_PASSWORD": "a", f"{PREFIX}KEY_PASSPHRASE": "b", **task_variables}
     environ |= {f"{PREFIX}JMX_PASSWORD": NOT_UTF_8, f"{PREFIX}ZOOKEEPER_KEY_PASSPHRASE": "d"}
-    secrets = Secrets(environ, asking("x"))
-    assert environ == of_tasks
-    found = secrets.passwords(ask_ssh=True, ask_sudo=True)
-    told = [one and one.reveal() for one in (found.ssh, found.sudo, found.passphrase)]
-    assert told == ["a", "sudo password: x", "b"]
-    # CI systems pass a secret that is not set so
-    empty = Secrets({f"{PREFIX}SUDO_PASSWORD": ""}, asking("x"))
-    assert empty.passwords(ask_ssh=False, ask_sudo=False).sudo is None
-    assert Secrets({f"{PREFIX}JMX_PASSWORD": ""}, asking("x")).need("JMX_PASSWORD", "JMX").reveal()
+    secrets = Secrets(environ=environ, ask=echo_prompt_with("x"))
+    assert environ == task_variables
+
+    passwords = secrets.passwords(ask_ssh=True, ask_sudo=True)
+    assert passwords.ssh.reveal() == "a"
+    assert passwords.sudo.reveal() == "sudo password: x"
+    assert passwords.passphrase.reveal() == "b"
+
+
+def test_empty_password_variable_is_treated_as_unset() -> None:
+    """CI systems pass an undefined secret as an empty variable."""
+    secrets = Secrets(environ={f"{PREFIX}SUDO_PASSWORD": ""}, ask=echo_prompt_with("x"))
+    assert secrets.passwords(ask_ssh=False, ask_sudo=False).sudo is None
+
+    secrets = Secrets(environ={f"{PREFIX}JMX_PASSWORD": ""}, ask=echo_prompt_with("x"))
+    assert secrets.need("JMX_PASSWORD", prompt="JMX").reveal()
 
 
 def test_password_accepted_by_one_host_survives_rejection_by_another() -> None:
     trial = Trial()
-    trial.end("a", is_right=True)
-    trial.end("b", is_right=False)
+    trial.end(host="a", is_right=True)
+    trial.end(host="b", is_right=False)
+
     assert not trial.refused_by
 
 
 def test_failed_password_prompt_is_a_usage_error() -> None:
-    def close(_prompt: str) -> str:
+    def closed_terminal(_prompt: str) -> str:
         raise EOFError
 
-    for ask, said in ((None, f"set {PREFIX}SSH_PASSWORD"), (close, "failed to read")):
-        with pytest.raises(UsageError, match=said):
-            Secrets({}, ask).need("SSH_PASSWORD", "SSH password")
+    for ask, expected_message in (
+        (None, f"set {PREFIX}SSH_PASSWORD"),
+        (closed_terminal, "failed to read"),
+    ):
+        with pytest.raises(UsageError, match=expected_message):
+            Secrets(environ={}, ask=ask).need("SSH_PASSWORD", prompt="SSH password")
 
 
 def test_non_utf_8_password_is_rejected_and_not_shown() -> None:
-    def decode(_prompt: str) -> str:
+    def non_utf_8_terminal(_prompt: str) -> str:
         return b"hunter2\xff".decode()
 
-    for environ, ask, where in (
+    for environ, ask, expected_source in (
         ({f"{PREFIX}KEY_PASSPHRASE": NOT_UTF_8}, None, f"{PREFIX}KEY_PASSPHRASE"),
-        ({}, decode, "SSH password"),
+        ({}, non_utf_8_terminal, "SSH password"),
         ({}, lambda _prompt: NOT_UTF_8, "SSH password"),
     ):
         with pytest.raises(UsageError, match="the password is not valid UTF-8") as raised:
-            Secrets(environ, ask).need("KEY_PASSPHRASE", "SSH password")
-        assert raised.value.__cause__ is None and raised.value.__suppress_context__
-        assert where in str(raised.value) and "hunter2" not in f"{raised.value!r}"
+            Secrets(environ=environ, ask=ask).need("KEY_PASSPHRASE", prompt="SSH password")
+        assert raised.value.__cause__ is None
+        assert raised.value.__suppress_context__
+        assert expected_source in str(raised.value)
+        assert "hunter2" not in f"{raised.value!r}"

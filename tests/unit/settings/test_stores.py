@@ -30,7 +30,7 @@ STORES = Path(__file__).parents[2] / "support" / "samples" / "stores"
 PASSWORD = "hunter2"
 
 
-def certificates(pem: Pem) -> dict[str, x509.Certificate]:
+def certificates_by_subject(pem: Pem) -> dict[str, x509.Certificate]:
     loaded = x509.load_pem_x509_certificates(pem.text.encode())
     return {certificate.subject.rfc4514_string(): certificate for certificate in loaded}
 
@@ -39,25 +39,33 @@ def trust_store(path: Path, password: str = PASSWORD) -> Pem:
     return load_trust_store("trust store", str(path), password)
 
 
-def key_store(path: Path, trusted: Pem | None = None) -> Pem:
-    return load_key_store("key store", str(path), PASSWORD, "", trusted)
+def key_store(path: Path, trusted_cas: Pem | None = None) -> Pem:
+    return load_key_store(
+        "key store", str(path), password=PASSWORD, key_password="", trusted=trusted_cas
+    )
 
 
-def tls_with(trusted: Pem | None, key: Pem | None = None) -> Tls:
-    return make_tls(("trust store", "key store"), trusted, key, None, lambda: Secret(""))
+def tls_with(trusted_cas: Pem | None, key: Pem | None = None) -> Tls:
+    return make_tls(
+        names=("trust store", "key store"),
+        cas=trusted_cas,
+        certificate=key,
+        key=None,
+        passphrase=lambda: Secret(""),
+    )
 
 
 @pytest.mark.parametrize("kind", ["jks", "p12"])
 def test_of_two_keys_the_one_from_a_trusted_ca_is_used(kind: str) -> None:
     path = STORES / f"two_keys.{kind}"
-    ca_a = certificates(key_store(STORES / "chain_only.p12"))["CN=ca-a"]
-    ca_b = certificates(trust_store(path))["CN=ca-b"]
+    ca_a = certificates_by_subject(key_store(STORES / "chain_only.p12"))["CN=ca-a"]
+    ca_b = certificates_by_subject(trust_store(path))["CN=ca-b"]
     for name, ca in ("a", ca_a), ("b", ca_b):
-        trusted = Pem("trust store", text=ca.public_bytes(Encoding.PEM).decode())
-        key = key_store(path, trusted)
-        assert list(certificates(key)) == [f"CN=client-{name}", f"CN=ca-{name}"]
-        refusal = tls_with(trusted, key).explain("tlsv1 alert unknown ca")
-        assert f"(key store: CN=client-{name}, one of its 2 keys)" in refusal
+        trusted_cas = Pem("trust store", text=ca.public_bytes(Encoding.PEM).decode())
+        key = key_store(path, trusted_cas)
+        assert list(certificates_by_subject(key)) == [f"CN=client-{name}", f"CN=ca-{name}"]
+        explanation = tls_with(trusted_cas, key).explain("tlsv1 alert unknown ca")
+        assert f"(key store: CN=client-{name}, one of its 2 keys)" in explanation
 
 
 @pytest.mark.parametrize(
@@ -68,25 +76,36 @@ def test_of_two_keys_the_one_from_a_trusted_ca_is_used(kind: str) -> None:
     ],
 )
 def test_trusted_entries_leave_the_issuer_of_a_key_untrusted(name: str, subjects: set[str]) -> None:
-    assert set(certificates(trust_store(STORES / name))) == subjects
+    assert set(certificates_by_subject(trust_store(STORES / name))) == subjects
 
 
 def test_a_keytool_store_without_trusted_entries_trusts_its_chain() -> None:
-    assert set(certificates(trust_store(STORES / "chain_only.p12"))) == {"CN=client-a", "CN=ca-a"}
+    assert set(certificates_by_subject(trust_store(STORES / "chain_only.p12"))) == {
+        "CN=client-a",
+        "CN=ca-a",
+    }
 
 
 @pytest.mark.parametrize("count", [1, 2])
 def test_an_openssl_store_trusts_the_cas_of_its_certfile(tmp_path: Path, count: int) -> None:
-    """Like `openssl pkcs12 -export -certfile`, this gives no certificate an alias."""
+    """Like `openssl pkcs12 -export -certfile`, this test writes certificates without aliases."""
     authorities = [CertificateAuthority(tmp_path, f"ca{number}") for number in range(count)]
-    cas = [x509.load_pem_x509_certificate(ca.file.read_bytes()) for ca in authorities]
+    ca_certificates = [x509.load_pem_x509_certificate(ca.file.read_bytes()) for ca in authorities]
     client = authorities[0].issue("client").read_bytes()
     key: Any = load_pem_private_key(client, None)
-    own = x509.load_pem_x509_certificate(client)
+    client_certificate = x509.load_pem_x509_certificate(client)
     encryption = BestAvailableEncryption(PASSWORD.encode())
     path = tmp_path / "client.p12"
-    path.write_bytes(pkcs12.serialize_key_and_certificates(None, key, own, cas, encryption))
-    assert set(certificates(trust_store(path)).values()) == {own, *cas}
+    path.write_bytes(
+        pkcs12.serialize_key_and_certificates(
+            None, key, client_certificate, ca_certificates, encryption
+        )
+    )
+
+    assert set(certificates_by_subject(trust_store(path)).values()) == {
+        client_certificate,
+        *ca_certificates,
+    }
 
 
 def test_a_pem_file_may_begin_with_a_dated_comment(tmp_path: Path) -> None:
@@ -95,7 +114,9 @@ def test_a_pem_file_may_begin_with_a_dated_comment(tmp_path: Path) -> None:
     for path in ca.file, client:
         path.write_text(f"01.03.2026: renewed\n{path.read_text()}")
     tls = tls_with(trust_store(ca.file), key_store(client))
-    assert tls.has_cert and len(tls.context.get_ca_certs()) == 1
+
+    assert tls.has_cert
+    assert len(tls.context.get_ca_certs()) == 1
 
 
 def test_a_store_may_be_a_pipe(tmp_path: Path) -> None:
@@ -108,27 +129,36 @@ def test_a_store_may_be_a_pipe(tmp_path: Path) -> None:
         assert tls.context.cert_store_stats()["x509"] == 1
 
 
-def test_a_store_has_a_size_limit() -> None:
-    for load in trust_store, key_store:
-        with pytest.raises(UsageError, match="store: the file exceeds the 16 MiB limit"):
-            load(Path("/dev/zero"))
+@pytest.mark.parametrize("load", [trust_store, key_store])
+def test_a_store_has_a_size_limit(load) -> None:
+    with pytest.raises(UsageError, match="store: the file exceeds the 16 MiB limit"):
+        load(Path("/dev/zero"))
 
 
 @pytest.mark.filterwarnings("ignore")  # cryptography warns about some damaged fields
 def test_any_damaged_jks_gives_a_value_or_a_usage_error(tmp_path: Path) -> None:
     original = (STORES / "two_keys.jks").read_bytes()
-    chance, path, outcomes = random.Random(1), tmp_path / "damaged.jks", set()
+    rng = random.Random(1)
+    path = tmp_path / "damaged.jks"
+    outcomes = set()
     for _ in range(1_500):
         data = bytearray(original)
-        place = chance.randrange(4, len(data))
-        data[place : place + chance.choice([1, 1, 1, 0, 50])] = chance.randbytes(1)
+        offset = rng.randrange(4, len(data))  # keeps the four-byte magic number intact
+        random_byte = rng.randbytes(1)
+        # Usually overwrite one byte. Sometimes insert a byte, or replace 50 bytes with one.
+        replaced_length = rng.choice([1, 1, 1, 0, 50])
+        data[offset : offset + replaced_length] = random_byte
         path.write_bytes(data)
         for load in (  # without the store's password, its checksum is not verified
-            lambda: trust_store(path, ""),
-            lambda: load_key_store("key store", str(path), "", PASSWORD, None),
+            lambda: trust_store(path, password=""),
+            lambda: load_key_store(
+                "key store", str(path), password="", key_password=PASSWORD, trusted=None
+            ),
         ):
             try:
-                outcomes.add("-----BEGIN CERTIFICATE-----" in load().text)
+                assert "-----BEGIN CERTIFICATE-----" in load().text
+                outcomes.add("loaded")
             except UsageError as error:
                 outcomes.add(error.code)
-    assert outcomes == {True, "tls-file-unusable"}
+
+    assert outcomes == {"loaded", "tls-file-unusable"}

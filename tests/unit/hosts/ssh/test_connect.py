@@ -1,4 +1,7 @@
-"""The way to a host, on real sockets: sshd drops logins where too many are unfinished."""
+"""Connecting to an SSH server over real sockets: host keys, retries and concurrent logins.
+
+sshd drops new connections while too many logins are in progress (MaxStartups).
+"""
 
 import socket
 import threading
@@ -33,33 +36,35 @@ from tests.lab.ssh_harness import print_warning
 from tests.support.fakes.sockets import listening
 
 HOST_KEY = paramiko.ECDSAKey.generate()
-OURS, OTHER = (
+SERVER_KEY, OTHER_KEY = (
     f"{key.get_name()} {key.get_base64()}" for key in (HOST_KEY, paramiko.ECDSAKey.generate())
 )
 
 
-class HangsUp:
-    """Closes each connection before the banner, once ``wanted`` of them are open."""
+class DisconnectingServer:
+    """Closes each connection before the SSH banner, once ``batch_size`` connections are open."""
 
-    def __init__(self, wanted: int = 1) -> None:
-        self._all_here = threading.Barrier(wanted)
+    def __init__(self, batch_size: int = 1) -> None:
+        self._batch_is_open = threading.Barrier(batch_size)
         self._lock = threading.Lock()
-        self._open = self.most = self.count = 0
+        self._open_count = 0
+        self.max_concurrent = 0
+        self.connection_count = 0
 
     def serve(self, connection: socket.socket) -> None:
         with connection:
             with self._lock:
-                self._open += 1
-                self.count += 1
-                self.most = max(self.most, self._open)
-            self._all_here.wait(10)
-            time.sleep(0.05)  # for one too many
+                self._open_count += 1
+                self.connection_count += 1
+                self.max_concurrent = max(self.max_concurrent, self._open_count)
+            self._batch_is_open.wait(timeout=10)
+            time.sleep(0.05)  # gives a connection beyond the limit time to arrive
             with self._lock:
-                self._open -= 1
+                self._open_count -= 1
 
 
-class Sshd(paramiko.ServerInterface):
-    """Shows `HOST_KEY`, and takes any password."""
+class FakeSshd(paramiko.ServerInterface):
+    """An SSH server that presents `HOST_KEY` and accepts any password."""
 
     def __init__(self) -> None:
         self.passwords: list[str] = []
@@ -78,108 +83,149 @@ class Sshd(paramiko.ServerInterface):
 
 
 @pytest.fixture
-def sshd() -> Sshd:
-    return Sshd()
+def sshd() -> FakeSshd:
+    return FakeSshd()
 
 
 @pytest.fixture
-def target(sshd: Sshd, tmp_path: Path) -> Iterator[Target]:
-    """The host of ``sshd``, whose key is known."""
-    (tmp_path / "known").write_text(f"127.0.0.1 {OURS}\n")
+def target(sshd: FakeSshd, tmp_path: Path) -> Iterator[Target]:
+    """A target that points at ``sshd`` and has its host key in known_hosts."""
+    (tmp_path / "known").write_text(f"127.0.0.1 {SERVER_KEY}\n")
     with listening(sshd.serve) as port:
-        yield Target("n1", "127.0.0.1", port, "me", known_hosts=(tmp_path / "known",))
+        yield Target(
+            "n1", address="127.0.0.1", port=port, user="me", known_hosts=(tmp_path / "known",)
+        )
 
 
 def log_in(target: Target) -> SshSession:
-    credentials = Credentials(Secrets({}, None), Passwords(ssh=Secret("hunter2")))
-    return SshHost(target, Access(credentials, "/bin/sh", print_warning), Clock()).connect()
+    credentials = Credentials(Secrets(environ={}, ask=None), Passwords(ssh=Secret("hunter2")))
+    return SshHost(
+        target, Access(credentials, shell="/bin/sh", warn=print_warning), Clock()
+    ).connect()
 
 
-def refusal(port: int, access: Access, limit: float = 15.0) -> str:
-    target = Target("n1", "127.0.0.1", port, "me", agent="", timeouts=Timeouts(limit))
+def login_error(port: int, access: Access, timeout_s: float = 15.0) -> str:
+    target = Target(
+        "n1",
+        address="127.0.0.1",
+        port=port,
+        user="me",
+        agent="",
+        timeouts=Timeouts(connect=timeout_s),
+    )
     with pytest.raises(SshError) as raised:
         SshHost(target, access, Clock()).connect()
     return str(raised.value)
 
 
 def test_disconnect_before_the_banner_is_retried_once() -> None:
-    server, slept = HangsUp(), list[float]()
-    credentials = Credentials(Secrets({}, None), Passwords())
+    server = DisconnectingServer()
+    sleeps = list[float]()
+    credentials = Credentials(Secrets(environ={}, ask=None), Passwords())
     with listening(server.serve) as port:
-        said = refusal(port, Access(credentials, "/bin/sh", print_warning, sleep=slept.append))
-    assert (server.count, slept) == (2, [0.0, HUNG_UP_S]) and "MaxStartups" in said
+        message = login_error(
+            port, Access(credentials, shell="/bin/sh", warn=print_warning, sleep=sleeps.append)
+        )
+
+    assert server.connection_count == 2
+    assert sleeps == [0.0, HUNG_UP_S]
+    assert "MaxStartups" in message
 
 
-@pytest.mark.parametrize("says", [b"", b"SSH-2.0-x\r\n"])
-def test_timeout_or_disconnect_after_the_banner_is_not_retried(says: bytes) -> None:
-    """A second login could be one wrong password too many."""
-    heard: list[bytes] = []
+@pytest.mark.parametrize("banner", [b"", b"SSH-2.0-x\r\n"], ids=["timeout", "disconnect"])
+def test_timeout_or_disconnect_after_the_banner_is_not_retried(banner: bytes) -> None:
+    """A retry could send a wrong password again and lock the account."""
+    client_banners: list[bytes] = []
 
     def serve(connection: socket.socket) -> None:
         with connection:
-            heard.append(connection.recv(1000))
-            connection.sendall(says)
-            while not says and connection.recv(1000):
+            client_banners.append(connection.recv(1000))
+            connection.sendall(banner)
+            while not banner and connection.recv(1000):
                 pass
 
-    credentials = Credentials(Secrets({}, None), Passwords())
+    credentials = Credentials(Secrets(environ={}, ask=None), Passwords())
     with listening(serve) as port:
-        refusal(port, Access(credentials, "/bin/sh", print_warning, sleep=lambda _: None), 0.5)
-    assert len(heard) == 1
+        login_error(
+            port,
+            Access(credentials, shell="/bin/sh", warn=print_warning, sleep=lambda _: None),
+            timeout_s=0.5,
+        )
+
+    assert len(client_banners) == 1
 
 
 @pytest.mark.parametrize(
-    ("known", "revoked", "adds", "code"),
+    ("known_key", "revoked_key", "adds_unknown", "expected_code", "expected_warnings"),
     [
-        (OURS, OTHER, False, "login-refused"),
-        ("", "", True, "login-refused"),
-        ("", "", False, "host-key-unknown"),
-        (OTHER, "", True, "host-key-changed"),
-        (OURS, OURS, True, "host-key-revoked"),
+        pytest.param(SERVER_KEY, OTHER_KEY, False, "login-refused", [], id="known"),
+        pytest.param("", "", True, "login-refused", ["host-key-added"], id="added"),
+        pytest.param("", "", False, "host-key-unknown", [], id="unknown"),
+        pytest.param(OTHER_KEY, "", True, "host-key-changed", [], id="changed"),
+        pytest.param(SERVER_KEY, SERVER_KEY, True, "host-key-revoked", [], id="revoked"),
     ],
 )
 def test_login_requires_a_trusted_host_key(
-    tmp_path: Path, known: str, revoked: str, adds: bool, code: str
+    tmp_path: Path,
+    known_key: str,
+    revoked_key: str,
+    adds_unknown: bool,
+    expected_code: str,
+    expected_warnings: list[str],
 ) -> None:
-    keys, revoked_keys = tmp_path / "known", tmp_path / "revoked"
-    revoked_keys.write_text(revoked)
-    codes = list[str]()
+    """The client has no credentials, so "login-refused" means that it trusted the host key."""
+    known_hosts_file = tmp_path / "known"
+    revoked_file = tmp_path / "revoked"
+    revoked_file.write_text(revoked_key)
+    warning_codes = list[str]()
     access = Access(
-        Credentials(Secrets({}, None), Passwords()),
-        "/bin/sh",
-        warn=lambda _text, code: codes.append(code),
+        Credentials(Secrets(environ={}, ask=None), Passwords()),
+        shell="/bin/sh",
+        warn=lambda _text, code: warning_codes.append(code),
     )
-    with listening(Sshd().serve) as port, pytest.raises(SshError) as raised:
-        keys.write_text(f"[127.0.0.1]:{port} {known}\n")
+    with listening(FakeSshd().serve) as port, pytest.raises(SshError) as raised:
+        known_hosts_file.write_text(f"[127.0.0.1]:{port} {known_key}\n")
         target = Target(
-            *("n1", "127.0.0.1", port, "me"),
-            known_hosts=(keys,),
-            revoked_keys=revoked_keys,
-            adds_unknown=adds,
+            "n1",
+            address="127.0.0.1",
+            port=port,
+            user="me",
+            known_hosts=(known_hosts_file,),
+            revoked_keys=revoked_file,
+            adds_unknown=adds_unknown,
         )
         SshHost(target, access, Clock()).connect()
-    assert raised.value.code == code
-    assert codes == ["host-key-added"] * (adds and not known)
-    assert (OURS in keys.read_text()) is (code in ("login-refused", "host-key-revoked"))
-    forget = f"ssh-keygen -f {keys} -R '[127.0.0.1]:{port}' && ssh "
-    assert (forget in str(raised.value)) is (code == "host-key-changed")
+
+    assert raised.value.code == expected_code
+    assert warning_codes == expected_warnings
+
+    is_key_listed = SERVER_KEY in known_hosts_file.read_text()
+    assert is_key_listed is (expected_code in ("login-refused", "host-key-revoked"))
+
+    removal_command = f"ssh-keygen -f {known_hosts_file} -R '[127.0.0.1]:{port}' && ssh "
+    suggests_removal = removal_command in str(raised.value)
+    assert suggests_removal is (expected_code == "host-key-changed")
 
 
 def test_verifiable_host_key_types_are_preferred() -> None:
-    """It shows the first kind that it has. paramiko before 5.0 also offers SHA-1 (ssh-rsa)."""
-    plain = ("rsa-sha2-512", "ssh-ed25519", "ssh-rsa")
-    certified = ("rsa-sha2-512-cert-v01@openssh.com", "ssh-ed25519-cert-v01@openssh.com")
-    for has_authority, asked in ((False, plain), (True, certified + plain)):
+    """A server presents the first of the client's key types that it has.
+
+    Before version 5.0, paramiko also offers ssh-rsa, which uses SHA-1.
+    """
+    plain_types = ("rsa-sha2-512", "ssh-ed25519", "ssh-rsa")
+    certificate_types = ("rsa-sha2-512-cert-v01@openssh.com", "ssh-ed25519-cert-v01@openssh.com")
+    for has_ca, expected_order in ((False, plain_types), (True, certificate_types + plain_types)):
         options = SimpleNamespace(key_types=("ssh-ed25519", "ssh-rsa", "rsa-sha2-512"))
         transport = SimpleNamespace(get_security_options=lambda options=options: options)
-        _prefer(transport, ["ssh-rsa"], has_authority)
-        assert options.key_types == asked
+        _prefer(transport, known=["ssh-rsa"], has_authority=has_ca)
+        assert options.key_types == expected_order
 
 
-def test_password_is_never_sent_to_a_jump_host(sshd: Sshd, target: Target) -> None:
+def test_password_is_never_sent_to_a_jump_host(sshd: FakeSshd, target: Target) -> None:
     with pytest.raises(SshError, match=r"\(jump host for n2\): login refused"):
         log_in(replace(target, name="n2", via=(target,)))
     assert sshd.passwords == []
+
     log_in(target).close()
     assert sshd.passwords == ["hunter2"]
 
@@ -197,37 +243,51 @@ def test_failure_reason_has_no_errno_and_is_never_empty() -> None:
 
 
 def test_socket_opened_by_an_abandoned_login_is_closed() -> None:
-    links, connection = Links(), socket.socket()
+    links = Links()
+    connection = socket.socket()
     links.close()
     with pytest.raises(SshError, match="this run has closed the connection"):
         links.add(connection)
+
     assert connection.fileno() == -1
 
 
 def test_concurrent_logins_to_one_host_are_limited() -> None:
-    server = HangsUp(UNFINISHED)
-    credentials = Credentials(Secrets({}, None), Passwords())
-    access = Access(credentials, "/bin/sh", print_warning, sleep=lambda _: None)
+    login_limit = UNFINISHED
+    login_count = 2 * login_limit
+    server = DisconnectingServer(batch_size=login_limit)
+    credentials = Credentials(Secrets(environ={}, ask=None), Passwords())
+    access = Access(credentials, shell="/bin/sh", warn=print_warning, sleep=lambda _: None)
+
     with listening(server.serve) as port:
-        in_parallel({one: lambda: refusal(port, access) for one in range(2 * UNFINISHED)})
-    assert (server.count, server.most) == (4 * UNFINISHED, UNFINISHED)
+        in_parallel({number: lambda: login_error(port, access) for number in range(login_count)})
+
+    assert server.connection_count == 2 * login_count  # each login is retried once
+    assert server.max_concurrent == login_limit
 
 
 def test_login_waits_for_a_free_slot_until_the_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """`Turns.take` returns the function that releases a slot, or a no-op after a timeout."""
     monkeypatch.setattr(time, "monotonic", lambda: 0.0)
-    turns = Turns()
-    ends = [turns.take(0.0) for _ in range(UNFINISHED)]
-    looks: list[int] = []
+    slots = Turns()
+    for _ in range(UNFINISHED):  # occupy every slot
+        release_slot = slots.take(patience=0.0)
+    wait_count = 0
 
-    def monotonic() -> float:
-        looks.append(1)
-        if len(looks) == 3:  # another login ends after the third wait
-            ends[0]()
+    def release_slot_after_third_wait() -> float:
+        """Stand in for the clock, which `take` reads after each wait."""
+        nonlocal wait_count
+        wait_count += 1
+        if wait_count == 3:
+            release_slot()
         return 0.0
 
-    monkeypatch.setattr(time, "monotonic", monotonic)
-    assert turns.take(0.01) == ends[0] and len(looks) == 3
+    monkeypatch.setattr(time, "monotonic", release_slot_after_third_wait)
+    assert slots.take(patience=0.01) == release_slot
+    assert wait_count == 3
+
+    # All slots are occupied again, and this time the timeout has passed.
     monkeypatch.setattr(time, "monotonic", lambda: 1.0)
-    assert turns.take(0.01) != ends[0]
+    assert slots.take(patience=0.01) != release_slot

@@ -1,4 +1,4 @@
-"""A host's certificate counts only if all of it is as `ssh` wants it."""
+"""A host certificate is accepted only if it passes every check that `ssh` applies."""
 
 from base64 import b64decode, b64encode
 from pathlib import Path
@@ -23,129 +23,184 @@ from kafka_rolling_restart.hosts.ssh.connect import Connecting
 from kafka_rolling_restart.hosts.ssh.known_hosts import HostKey, KnownHosts, certificate_problem
 
 NOW = 1_800_000_000
-HOST, AUTHORITY, STRANGER = (Ed25519PrivateKey.generate() for _ in range(3))
-RSA = generate_private_key(65537, 2048)
+HOST_KEY, CA_KEY, OTHER_KEY = (Ed25519PrivateKey.generate() for _ in range(3))
+RSA_CA_KEY = generate_private_key(public_exponent=65537, key_size=2048)
 
 
-def public(key: Any) -> HostKey:
+def public_key(key: Any) -> HostKey:
     line = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()
     return HostKey(line.split()[0], b64decode(line.split()[1]))
 
 
-def certificate(
-    key: Any = HOST,
+def make_certificate(
+    key: Any = HOST_KEY,
     purpose: SSHCertificateType = SSHCertificateType.HOST,
     names: tuple[bytes, ...] = (b"n1", b"n1.example"),
-    after: int = NOW - 100,
-    before: int = NOW + 100,
-    authority: Any = AUTHORITY,
-    condition: bytes = b"",
+    valid_after: int = NOW - 100,
+    valid_before: int = NOW + 100,
+    ca_key: Any = CA_KEY,
+    critical_option: bytes = b"",
 ) -> bytes:
-    made = SSHCertificateBuilder().public_key(key.public_key()).type(purpose)
-    made = made.valid_after(after).valid_before(before)
-    made = made.valid_principals(list(names)) if names else made.valid_for_all_principals()
-    made = made.add_critical_option(condition, b"") if condition else made
-    return b64decode(made.sign(authority).public_bytes().split()[1])
+    builder = SSHCertificateBuilder().public_key(key.public_key()).type(purpose)
+    builder = builder.valid_after(valid_after).valid_before(valid_before)
+    builder = builder.valid_principals(list(names)) if names else builder.valid_for_all_principals()
+    builder = builder.add_critical_option(critical_option, b"") if critical_option else builder
+    return b64decode(builder.sign(ca_key).public_bytes().split()[1])
 
 
-def signed_anew(data: bytes, authority: Any, kind: str, signature: Any) -> bytes:
-    """Return a certificate with another signature, which ``signature`` makes."""
+def with_new_signature(data: bytes, ca_key: Any, kind: str, sign: Any) -> bytes:
+    """Return the certificate with its signature replaced by the one that ``sign`` returns."""
 
-    def text(one: bytes) -> bytes:
-        return len(one).to_bytes(4, "big") + one
+    def length_prefixed(payload: bytes) -> bytes:
+        return len(payload).to_bytes(4, "big") + payload
 
-    name = public(authority).blob
-    signed = data.rpartition(name)[0] + name
-    return signed + text(text(kind.encode()) + text(signature(signed)))
+    ca_blob = public_key(ca_key).blob
+    signed_part = data.rpartition(ca_blob)[0] + ca_blob
+    return signed_part + length_prefixed(
+        length_prefixed(kind.encode()) + length_prefixed(sign(signed_part))
+    )
 
 
-def judge(data: bytes, name: str = "n1") -> str:
-    return certificate_problem(data, public(HOST), name, [public(AUTHORITY), public(RSA)], NOW)
+def rejection_reason(data: bytes, name: str = "n1") -> str:
+    return certificate_problem(
+        data, public_key(HOST_KEY), name, [public_key(CA_KEY), public_key(RSA_CA_KEY)], NOW
+    )
 
 
 def test_host_certificate_from_a_trusted_ca_is_accepted() -> None:
-    for right in (certificate(), certificate(names=()), certificate(authority=RSA)):
-        assert judge(right, "n1") == judge(right, "N1.example") == ""
-    assert judge(certificate(names=(b"n2", b"*.example")), "N1.example") == ""
+    for certificate in (
+        make_certificate(),
+        make_certificate(names=()),
+        make_certificate(ca_key=RSA_CA_KEY),
+    ):
+        assert (
+            rejection_reason(certificate, "n1") == rejection_reason(certificate, "N1.example") == ""
+        )
+    assert rejection_reason(make_certificate(names=(b"n2", b"*.example")), "N1.example") == ""
 
 
 def test_invalid_host_certificate_is_rejected_with_the_reason() -> None:
-    forged = signed_anew(certificate(), AUTHORITY, "ssh-ed25519", STRANGER.sign)
-    sha1 = signed_anew(
-        certificate(authority=RSA), RSA, "ssh-rsa", lambda one: RSA.sign(one, PKCS1v15(), SHA1())
+    forged_certificate = with_new_signature(
+        make_certificate(), CA_KEY, "ssh-ed25519", OTHER_KEY.sign
     )
-    for why, wrong in {
-        "is for another key": certificate(STRANGER),
-        "cannot be used": certificate(RSA),
-        "is not a host certificate": certificate(purpose=SSHCertificateType.USER),
-        "is for n2, n10, *.example": certificate(names=(b"n2", b"n10", b"*.example")),
-        "is for n1, n1.example from 2027-": certificate(after=NOW + 1),
-        "to 2027-": certificate(before=NOW),
-        "is for all from 2027-": certificate(names=(), after=NOW + 1),
-        "to an out-of-range date": certificate(names=(b"n2",), before=2**64 - 1),
-        "has unsupported critical options": certificate(condition=b"force"),
-        "signed by an untrusted CA": certificate(authority=STRANGER),
-        "its certificate has an invalid signature": forged,
-        "(SHA-1), which is not secure": sha1,
+    sha1_certificate = with_new_signature(
+        make_certificate(ca_key=RSA_CA_KEY),
+        RSA_CA_KEY,
+        "ssh-rsa",
+        lambda payload: RSA_CA_KEY.sign(payload, PKCS1v15(), SHA1()),
+    )
+    for expected_reason, certificate in {
+        "is for another key": make_certificate(OTHER_KEY),
+        "cannot be used": make_certificate(RSA_CA_KEY),
+        "is not a host certificate": make_certificate(purpose=SSHCertificateType.USER),
+        "is for n2, n10, *.example": make_certificate(names=(b"n2", b"n10", b"*.example")),
+        "is for n1, n1.example from 2027-": make_certificate(valid_after=NOW + 1),
+        "to 2027-": make_certificate(valid_before=NOW),
+        "is for all from 2027-": make_certificate(names=(), valid_after=NOW + 1),
+        "to an out-of-range date": make_certificate(names=(b"n2",), valid_before=2**64 - 1),
+        "has unsupported critical options": make_certificate(critical_option=b"force"),
+        "signed by an untrusted CA": make_certificate(ca_key=OTHER_KEY),
+        "its certificate has an invalid signature": forged_certificate,
+        "(SHA-1), which is not secure": sha1_certificate,
     }.items():
-        assert why in judge(wrong)
+        assert expected_reason in rejection_reason(certificate)
 
 
 def test_certificate_with_a_missing_or_changed_byte_is_rejected() -> None:
-    whole = certificate()
-    for at in range(len(whole)):
-        assert judge(whole[:at]) and judge(whole[:at] + whole[at + 1 :])
-        assert judge(whole[:at] + bytes([whole[at] ^ 1]) + whole[at + 1 :])
+    certificate = make_certificate()
+    for index, byte in enumerate(certificate):
+        prefix = certificate[:index]
+        suffix = certificate[index + 1 :]
+        flipped_byte = bytes([byte ^ 1])
+
+        assert rejection_reason(prefix)
+        assert rejection_reason(prefix + suffix)
+        assert rejection_reason(prefix + flipped_byte + suffix)
 
 
 def test_signature_by_a_different_trusted_ca_is_rejected() -> None:
-    data = signed_anew(certificate(authority=STRANGER), STRANGER, "ssh-ed25519", AUTHORITY.sign)
-    trusted = [public(AUTHORITY), public(STRANGER)]
-    assert certificate_problem(data, public(HOST), "n1", trusted, NOW)
-
-
-def line(key: Any) -> str:
-    return f"{public(key).kind} {b64encode(public(key).blob).decode()}"
-
-
-def distrust(folder: Path, known: str, shows: bytes, **settings: Any) -> SshError | None:
-    """Return why n1 is refused, which shows the key `HOST`, with a certificate or without one."""
-    (folder / "known").write_text(known)
-    target = Target("x", "n1", 22, "me", **settings)
-    access: Any = SimpleNamespace(turns={})
-    shown = SimpleNamespace(
-        get_name=lambda: public(HOST).kind,
-        asbytes=lambda: public(HOST).blob,
-        public_blob=SimpleNamespace(key_blob=shows) if shows else None,
+    certificate = with_new_signature(
+        make_certificate(ca_key=OTHER_KEY), OTHER_KEY, "ssh-ed25519", CA_KEY.sign
     )
-    entries = KnownHosts().of([folder / "known"], target.known_as)
+    trusted_cas = [public_key(CA_KEY), public_key(OTHER_KEY)]
+    assert certificate_problem(certificate, public_key(HOST_KEY), "n1", trusted_cas, NOW)
+
+
+def public_key_line(key: Any) -> str:
+    return f"{public_key(key).kind} {b64encode(public_key(key).blob).decode()}"
+
+
+def verification_error(
+    directory: Path, known_hosts: str, certificate: bytes, **settings: Any
+) -> SshError | None:
+    """Verify host n1, which presents `HOST_KEY` and ``certificate`` (which may be empty)."""
+    (directory / "known").write_text(known_hosts)
+    target = Target("x", address="n1", port=22, user="me", **settings)
+    access: Any = SimpleNamespace(turns={})
+    presented_key = SimpleNamespace(
+        get_name=lambda: public_key(HOST_KEY).kind,
+        asbytes=lambda: public_key(HOST_KEY).blob,
+        public_blob=SimpleNamespace(key_blob=certificate) if certificate else None,
+    )
+    entries = KnownHosts().of([directory / "known"], target.known_as)
     try:
-        Connecting(target, access)._verify(target, entries, shown)
+        Connecting(target, access)._verify(target, entries, presented_key)
     except SshError as error:
         return error
     return None
 
 
-TRUSTED, VALID = f"@cert-authority * {line(AUTHORITY)}\n", certificate(after=0, before=2**40)
+TRUSTED_CA_LINE = f"@cert-authority * {public_key_line(CA_KEY)}\n"
+VALID_CERTIFICATE = make_certificate(valid_after=0, valid_before=2**40)
 
 
 @pytest.mark.parametrize(
-    ("revoked", "code"), [(STRANGER, ""), (HOST, "revoked"), (AUTHORITY, "unknown")]
+    ("revoked_key", "expected_code"),
+    [
+        pytest.param(OTHER_KEY, "", id="unrelated key"),
+        pytest.param(HOST_KEY, "host-key-revoked", id="host key"),
+        pytest.param(CA_KEY, "host-key-unknown", id="CA key"),
+    ],
 )
 def test_certificate_with_a_revoked_key_or_ca_is_rejected(
-    tmp_path: Path, revoked: Any, code: str
+    tmp_path: Path, revoked_key: Any, expected_code: str
 ) -> None:
-    (tmp_path / "revoked").write_text(line(revoked))
-    error = distrust(tmp_path, TRUSTED, VALID, revoked_keys=tmp_path / "revoked")
-    assert (error.code if error else "") == (code and f"host-key-{code}")
+    (tmp_path / "revoked").write_text(public_key_line(revoked_key))
+    error = verification_error(
+        tmp_path, TRUSTED_CA_LINE, VALID_CERTIFICATE, revoked_keys=tmp_path / "revoked"
+    )
+    error_code = error.code if error else ""
+
+    assert error_code == expected_code
 
 
+@pytest.mark.parametrize(
+    ("known_hosts", "certificate", "alias", "expected_message"),
+    [
+        pytest.param(
+            TRUSTED_CA_LINE,
+            b"",
+            "",
+            "is not known, and it presented no certificate (ssh-ed25519 ",
+            id="no certificate",
+        ),
+        pytest.param(
+            TRUSTED_CA_LINE,
+            VALID_CERTIFICATE,
+            "n2",
+            "is not known, and its certificate is for n1, n1.example from ",
+            id="certificate for another name",
+        ),
+        pytest.param("", VALID_CERTIFICATE, "", "is not known (ssh-ed25519 ", id="no known CA"),
+    ],
+)
 def test_error_explains_the_certificate_problem_if_a_ca_is_known(
     tmp_path: Path,
+    known_hosts,
+    certificate,
+    alias,
+    expected_message,
 ) -> None:
-    for known, shows, alias, said in (
-        (TRUSTED, b"", "", "is not known, and it presented no certificate (ssh-ed25519 "),
-        (TRUSTED, VALID, "n2", "is not known, and its certificate is for n1, n1.example from "),
-        ("", VALID, "", "is not known (ssh-ed25519 "),
-    ):
-        assert said in str(distrust(tmp_path, known, shows, alias=alias))
+    assert expected_message in str(
+        verification_error(tmp_path, known_hosts, certificate, alias=alias)
+    )

@@ -1,5 +1,4 @@
-"""What is offered to a host at a login: keys that nobody else can read, and the password where it
-belongs."""
+"""Which keys, certificates and passwords an SSH login offers, and which it withholds."""
 
 import os
 import socket
@@ -34,67 +33,80 @@ from kafka_rolling_restart.hosts.ssh.login import Credentials
 from kafka_rolling_restart.parallel import in_parallel, start_thread
 from kafka_rolling_restart.settings.secret import Passwords, Secret, Secrets
 
-WORD = "hunter2"
-PRIVATE = {
+SECRET = "hunter2"
+PRIVATE_KEYS = {
     "ed25519": Ed25519PrivateKey.generate(),
     "ecdsa": ec.generate_private_key(ec.SECP256R1()),
-    "rsa": rsa.generate_private_key(65537, 2048),
+    "rsa": rsa.generate_private_key(public_exponent=65537, key_size=2048),
 }
 
 
 class FakeTransport:
-    """A server that takes no key, and a password by the ways that it allows."""
+    """A server that rejects every key, and accepts the password through ``server_methods``."""
 
-    def __init__(self, *allowed: str, right: str = WORD) -> None:
-        self._allowed = list(allowed)
-        self._right = right
-        self._is_in = False
-        self.tried: list[tuple[str, str]] = []
-        self.keys: list[paramiko.PKey] = []
+    def __init__(self, *server_methods: str, correct_password: str = SECRET) -> None:
+        self._server_methods = list(server_methods)
+        self._correct_password = correct_password
+        self._is_authenticated = False
+        self.attempts: list[tuple[str, str]] = []
+        self.offered_keys: list[paramiko.PKey] = []
 
     def is_authenticated(self) -> bool:
-        return self._is_in
+        return self._is_authenticated
 
     def is_active(self) -> bool:
         return True
 
     def auth_publickey(self, user: str, key: paramiko.PKey) -> list[str]:
-        self.keys.append(key)
-        self.tried.append((PUBLIC_KEY, ""))
+        self.offered_keys.append(key)
+        self.attempts.append((PUBLIC_KEY, ""))
         raise paramiko.AuthenticationException
 
     def auth_password(self, user: str, password: str, fallback: bool = True) -> list[str]:
         assert not fallback
-        return self._judge(PASSWORD, password)
+        return self._check_password(PASSWORD, password)
 
     def auth_interactive(self, user: str, handler: Callable[..., list[str]]) -> list[str]:
         assert handler("", "", []) == []
         assert handler("", "", [("your name: ", True)]) == [""]
-        return self._judge(KEYBOARD, *handler("", "", [("Password: ", False)]))
+        return self._check_password(KEYBOARD, *handler("", "", [("Password: ", False)]))
 
-    def _judge(self, way: str, password: str) -> list[str]:
-        self.tried.append((way, password))
-        if way not in self._allowed:
-            raise paramiko.BadAuthenticationType("", self._allowed)
-        if password != self._right:
+    def _check_password(self, method: str, password: str) -> list[str]:
+        self.attempts.append((method, password))
+        if method not in self._server_methods:
+            raise paramiko.BadAuthenticationType("", self._server_methods)
+        if password != self._correct_password:
             raise paramiko.AuthenticationException
-        self._is_in = True
+        self._is_authenticated = True
         return []
 
 
-def target(*methods: str, keys: tuple[Path, ...] = ()) -> Target:
-    ways = frozenset(methods or (PUBLIC_KEY, PASSWORD, KEYBOARD))
-    return Target("n1", "n1", 22, "me", keys, True, True, methods=ways)
+def make_target(*client_methods: str, keys: tuple[Path, ...] = ()) -> Target:
+    enabled_methods = frozenset(client_methods or (PUBLIC_KEY, PASSWORD, KEYBOARD))
+    return Target(
+        "n1",
+        address="n1",
+        port=22,
+        user="me",
+        keys=keys,
+        names_keys=True,
+        identities_only=True,
+        methods=enabled_methods,
+    )
 
 
-WITH_PASSWORD, WITH_KEY = Passwords(ssh=Secret(WORD)), Passwords(passphrase=Secret(WORD))
+WITH_PASSWORD = Passwords(ssh=Secret(SECRET))
+WITH_PASSPHRASE = Passwords(passphrase=Secret(SECRET))
 
 
-def log_in(
-    transport: FakeTransport, host: Target, ours: Passwords = WITH_PASSWORD, is_last: bool = True
+def login_error(
+    transport: FakeTransport,
+    host: Target,
+    passwords: Passwords = WITH_PASSWORD,
+    is_last: bool = True,
 ) -> str:
-    """Return why the host refused us, or nothing."""
-    credentials = Credentials(Secrets({}, None), ours)
+    """Log in. Return the error followed by a space, or an empty string on success."""
+    credentials = Credentials(Secrets(environ={}, ask=None), passwords)
     credentials.open([host])
     try:
         credentials.log_in(transport, host, is_last)
@@ -103,92 +115,147 @@ def log_in(
     return ""
 
 
-def test_password_is_tried_with_the_allowed_methods() -> None:
-    for allowed, methods, tried in (
-        ([PASSWORD], [], [PASSWORD]),
-        ([KEYBOARD], [], [PASSWORD, KEYBOARD]),
-        ([KEYBOARD, PASSWORD], [KEYBOARD], [KEYBOARD]),
-        ([PASSWORD], [PASSWORD], [PASSWORD]),
-    ):
-        transport = FakeTransport(*allowed)
-        assert log_in(transport, target(*methods)) == "" and transport.is_authenticated()
-        assert transport.tried == [(way, WORD) for way in tried]
+@pytest.mark.parametrize(
+    ("server_methods", "client_methods", "expected_methods"),
+    [
+        pytest.param([PASSWORD], [], [PASSWORD], id="server allows password"),
+        pytest.param([KEYBOARD], [], [PASSWORD, KEYBOARD], id="fallback to keyboard-interactive"),
+        pytest.param(
+            [KEYBOARD, PASSWORD],
+            [KEYBOARD],
+            [KEYBOARD],
+            id="client allows only keyboard-interactive",
+        ),
+        pytest.param([PASSWORD], [PASSWORD], [PASSWORD], id="client allows only password"),
+    ],
+)
+def test_password_is_tried_with_the_allowed_methods(
+    server_methods, client_methods, expected_methods
+) -> None:
+    transport = FakeTransport(*server_methods)
+
+    assert login_error(transport, make_target(*client_methods)) == ""
+    assert transport.is_authenticated()
+    assert transport.attempts == [(method, SECRET) for method in expected_methods]
 
 
-def test_a_wrong_password_is_tried_once() -> None:
-    for allowed, tried, said in (
-        ([PASSWORD, KEYBOARD], [PASSWORD], "it refused the password "),
-        ([KEYBOARD], [PASSWORD, KEYBOARD], f"it refused the password; it allows {KEYBOARD} "),
-    ):
-        transport = FakeTransport(*allowed, right="another")
-        assert log_in(transport, target(), Passwords(ssh=Secret(WORD))) == said
-        assert transport.tried == [(way, WORD) for way in tried]
+@pytest.mark.parametrize(
+    ("server_methods", "expected_methods", "expected_message"),
+    [
+        pytest.param(
+            [PASSWORD, KEYBOARD],
+            [PASSWORD],
+            "it refused the password ",
+            id="server allows both methods",
+        ),
+        pytest.param(
+            [KEYBOARD],
+            [PASSWORD, KEYBOARD],
+            f"it refused the password; it allows {KEYBOARD} ",
+            id="server allows only keyboard-interactive",
+        ),
+    ],
+)
+def test_a_wrong_password_is_tried_once(server_methods, expected_methods, expected_message) -> None:
+    transport = FakeTransport(*server_methods, correct_password="another")
+    assert login_error(transport, make_target(), Passwords(ssh=Secret(SECRET))) == expected_message
+    assert transport.attempts == [(method, SECRET) for method in expected_methods]
 
 
 def test_password_is_not_sent_as_the_second_factor() -> None:
-    class TwoFactors(FakeTransport):
+    class TwoFactorTransport(FakeTransport):
         def auth_password(self, user: str, password: str, fallback: bool = True) -> list[str]:
             return [KEYBOARD]
 
-    transport = TwoFactors(KEYBOARD)
-    assert f"it allows {KEYBOARD}" in log_in(transport, target())
-    assert transport.tried == []
+    transport = TwoFactorTransport(KEYBOARD)
+
+    assert f"it allows {KEYBOARD}" in login_error(transport, make_target())
+    assert transport.attempts == []
 
 
-@pytest.mark.parametrize("right", [WORD, "another"])
-def test_a_password_goes_to_all_hosts_only_after_one_has_accepted_it(right: str) -> None:
-    """A domain locks the account after a few wrong tries."""
+@pytest.mark.parametrize(
+    ("correct_password", "expected_attempts", "expected_withheld"),
+    [pytest.param(SECRET, 9, 0, id="accepted"), pytest.param("another", 1, 8, id="rejected")],
+)
+def test_a_password_goes_to_all_hosts_only_after_one_has_accepted_it(
+    correct_password: str, expected_attempts: int, expected_withheld: int
+) -> None:
+    """A directory service locks the account after a few failed attempts."""
+    host_count = 9
+    first_attempt_done = threading.Event()
+    remaining_logins = threading.Barrier(host_count - 1, timeout=10)
 
-    accepted, others = threading.Event(), threading.Barrier(8, timeout=10)
+    class SlowTransport(FakeTransport):
+        def _check_password(self, method: str, password: str) -> list[str]:
+            if first_attempt_done.is_set():
+                remaining_logins.wait()  # fails unless the remaining logins run concurrently
+            time.sleep(0.05)  # gives the other logins a chance to send the password too early
+            first_attempt_done.set()
+            return super()._check_password(method, password)
 
-    class Slow(FakeTransport):
-        def _judge(self, way: str, password: str) -> list[str]:
-            if accepted.is_set():
-                others.wait()  # they do not wait for each other
-            time.sleep(0.05)  # for others to try meanwhile
-            accepted.set()
-            return super()._judge(way, password)
+    passwords = Passwords(ssh=Secret(SECRET))
+    hosts = [SlowTransport(PASSWORD, correct_password=correct_password) for _ in range(host_count)]
 
-    ours, hosts = Passwords(ssh=Secret(WORD)), [Slow(PASSWORD, right=right) for _ in range(9)]
-    said = in_parallel({host: partial(log_in, host, target(), ours) for host in hosts})
-    assert sum(len(host.tried) for host in hosts) == (9 if right == WORD else 1)
-    spared = [text for text in said.values() if "was not sent: n1 already rejected it" in text]
-    assert len(spared) == (0 if right == WORD else 8)
+    errors = in_parallel(
+        {host: partial(login_error, host, make_target(), passwords) for host in hosts}
+    )
+
+    withheld_errors = [
+        error for error in errors.values() if "was not sent: n1 already rejected it" in error
+    ]
+
+    assert sum(len(host.attempts) for host in hosts) == expected_attempts
+    assert len(withheld_errors) == expected_withheld
 
 
 def test_jump_host_and_key_only_host_get_no_password() -> None:
     transport = FakeTransport(PASSWORD, KEYBOARD)
-    said = log_in(transport, target(), is_last=False) + log_in(transport, target(PUBLIC_KEY))
-    assert said.count("no key or password was available") == 2
-    assert "PreferredAuthentications excludes it)" in said
-    assert "no password was sent" not in log_in(transport, target(PUBLIC_KEY), Passwords())
-    assert transport.tried == []
+
+    jump_host_error = login_error(transport, make_target(), is_last=False)
+    key_only_error = login_error(transport, make_target(PUBLIC_KEY))
+
+    assert jump_host_error.count("no key or password was available") == 1
+    assert key_only_error.count("no key or password was available") == 1
+    assert "PreferredAuthentications excludes it)" in key_only_error
+    assert "no password was sent" not in login_error(
+        transport, make_target(PUBLIC_KEY), Passwords()
+    )
+    assert transport.attempts == []
 
 
-def written(path: Path, private: Any = PRIVATE["ed25519"], *how: Any, mode: int = 0o600) -> Path:
-    how = how or (PrivateFormat.OpenSSH, NoEncryption())
-    path.write_bytes(private.private_bytes(Encoding.PEM, *how))
+def write_key(
+    path: Path,
+    private_key: Any = PRIVATE_KEYS["ed25519"],
+    key_format: PrivateFormat = PrivateFormat.OpenSSH,
+    encryption: KeySerializationEncryption | None = None,
+    mode: int = 0o600,
+) -> Path:
+    path.write_bytes(
+        private_key.private_bytes(Encoding.PEM, key_format, encryption or NoEncryption())
+    )
     path.chmod(mode)
     return path
 
 
 @pytest.fixture
-def locked(tmp_path: Path) -> Path:
-    """A key with the passphrase `WORD`."""
-    lock = PrivateFormat.OpenSSH.encryption_builder().kdf_rounds(1).build(WORD.encode())
-    return written(tmp_path / "locked", PRIVATE["ed25519"], PrivateFormat.OpenSSH, lock)
+def encrypted_key(tmp_path: Path) -> Path:
+    """A key with the passphrase `SECRET`."""
+    encryption = PrivateFormat.OpenSSH.encryption_builder().kdf_rounds(1).build(SECRET.encode())
+    return write_key(
+        tmp_path / "locked", PRIVATE_KEYS["ed25519"], PrivateFormat.OpenSSH, encryption
+    )
 
 
-def public_line(kind: str) -> bytes:
-    return PRIVATE[kind].public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
+def public_line(key_type: str) -> bytes:
+    return PRIVATE_KEYS[key_type].public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
 
 
 @pytest.fixture
 def agent() -> Iterator[str]:
     """The socket of an agent that lists two keys, of which only one has a comment."""
     keys = paramiko.Message().add_byte(b"\x0c").add_int(2)  # SSH_AGENT_IDENTITIES_ANSWER
-    for kind, comment in (("ed25519", "me@laptop"), ("ecdsa", "")):
-        keys.add_string(b64decode(public_line(kind).split()[1])).add_string(comment)
+    for key_type, comment in (("ed25519", "me@laptop"), ("ecdsa", "")):
+        keys.add_string(b64decode(public_line(key_type).split()[1])).add_string(comment)
 
     def serve() -> None:
         while True:
@@ -197,8 +264,8 @@ def agent() -> Iterator[str]:
                 connection.sendall(paramiko.Message().add_string(keys.asbytes()).asbytes())
 
     with (
-        TemporaryDirectory(dir="/tmp") as folder,  # the path of a socket has at most 107 bytes
-        socket.create_server(f"{folder}/agent", family=socket.AF_UNIX) as listener,
+        TemporaryDirectory(dir="/tmp") as directory,  # socket paths are limited to 107 bytes
+        socket.create_server(f"{directory}/agent", family=socket.AF_UNIX) as listener,
     ):
         start_thread(serve)
         yield listener.getsockname()
@@ -207,161 +274,226 @@ def agent() -> Iterator[str]:
 
 
 def test_login_failure_lists_the_credentials_offered_and_withheld(
-    tmp_path: Path, locked: Path, agent: str
+    tmp_path: Path, encrypted_key: Path, agent: str
 ) -> None:
-    class HungUp(FakeTransport):
+    class ClosedTransport(FakeTransport):
         def is_active(self) -> bool:
             return False
 
-    class NoKeys(FakeTransport):
+    class KerberosOnlyTransport(FakeTransport):
         def auth_publickey(self, user: str, key: paramiko.PKey) -> list[str]:
             raise paramiko.BadAuthenticationType("", ["gssapi-with-mic"])
 
-    key, mistyped = written(tmp_path / "key"), Secret(WORD)
-    mistyped.trial.end("n2", is_right=False)
-    with_key, with_agent = (
-        target(keys=(key,)),
-        replace(target(), agent=agent, identities_only=False),
-    )
-    spared = "and the password was not sent: n2 already rejected it"
-    for transport, host, password, said in (
+    key = write_key(tmp_path / "key")
+    rejected_password = Secret(SECRET)
+    rejected_password.trial.end("n2", is_right=False)
+    key_target = make_target(keys=(key,))
+    agent_target = replace(make_target(), agent=agent, identities_only=False)
+    withheld_text = "and the password was not sent: n2 already rejected it"
+    for transport, host, password, expected_message in (
         (
             FakeTransport(),
-            with_agent,
+            agent_target,
             None,
             "the agent's me@laptop, the agent's ecdsa-sha2-nistp256",
         ),
-        (FakeTransport(), target(keys=(locked,)), None, f"is encrypted: run ssh-add {locked}, or"),
-        (FakeTransport(), with_key, mistyped, f"it refused {key}, {spared}"),
-        (FakeTransport(), target(), mistyped, f"no key was available, {spared}"),
-        (NoKeys(), with_key, Secret(WORD), "it allows gssapi-with-mic"),
-        (HungUp(), target(), None, "no key or password was available"),
+        (
+            FakeTransport(),
+            make_target(keys=(encrypted_key,)),
+            None,
+            f"is encrypted: run ssh-add {encrypted_key}, or",
+        ),
+        (FakeTransport(), key_target, rejected_password, f"it refused {key}, {withheld_text}"),
+        (
+            FakeTransport(),
+            make_target(),
+            rejected_password,
+            f"no key was available, {withheld_text}",
+        ),
+        (KerberosOnlyTransport(), key_target, Secret(SECRET), "it allows gssapi-with-mic"),
+        (ClosedTransport(), make_target(), None, "no key or password was available"),
     ):
-        assert said in log_in(transport, host, Passwords(ssh=password))
+        assert expected_message in login_error(transport, host, Passwords(ssh=password))
 
 
-def test_private_key_with_open_permissions_is_rejected(tmp_path: Path) -> None:
-    for mode in (0o644, 0o640, 0o604, 0o610):
-        key, transport = written(tmp_path / "key", mode=mode), FakeTransport()
-        said = log_in(transport, target(keys=(key,)), WITH_KEY)
-        assert f"mode {mode:04o}), so ssh also refuses it: chmod 600 " in said
-        assert transport.tried == []
+@pytest.mark.parametrize(
+    "mode",
+    [
+        pytest.param(0o644, id="readable by all"),
+        pytest.param(0o640, id="readable by the group"),
+        pytest.param(0o604, id="readable by others"),
+        pytest.param(0o610, id="executable by the group"),
+    ],
+)
+def test_private_key_with_open_permissions_is_rejected(tmp_path: Path, mode) -> None:
+    key = write_key(tmp_path / "key", mode=mode)
+    transport = FakeTransport()
+    message = login_error(transport, make_target(keys=(key,)), WITH_PASSPHRASE)
+
+    assert f"mode {mode:04o}), so ssh also refuses it: chmod 600 " in message
+    assert transport.attempts == []
 
 
 def test_permission_check_skips_public_keys_and_other_users_keys(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """ssh takes these, too: a container may get its key as a file of root."""
-    key, public = written(tmp_path / "key", mode=0o644), tmp_path / "key.pub"
-    public.write_bytes(public_line("ed25519"))
-    assert "chmod" not in log_in(FakeTransport(), target(keys=(public,)), Passwords())
+    """ssh accepts these files too. In a container, a mounted key may be owned by root."""
+    key = write_key(tmp_path / "key", mode=0o644)
+    public_key_file = tmp_path / "key.pub"
+    public_key_file.write_bytes(public_line("ed25519"))
+    assert "chmod" not in login_error(
+        FakeTransport(), make_target(keys=(public_key_file,)), Passwords()
+    )
+
     monkeypatch.setattr(os, "getuid", lambda: key.stat().st_uid + 1)
-    assert log_in(FakeTransport(), target(keys=(key,)), Passwords()) == f"it refused {key} "
+    assert (
+        login_error(FakeTransport(), make_target(keys=(key,)), Passwords()) == f"it refused {key} "
+    )
 
 
 FORMATS = [
-    (kind, form)
-    for kind in PRIVATE
-    for form in (PrivateFormat.OpenSSH, PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL)
-    if kind != "ed25519" or form is not PrivateFormat.TraditionalOpenSSL  # there is no such format
+    (key_type, key_format)
+    for key_type in PRIVATE_KEYS
+    for key_format in (PrivateFormat.OpenSSH, PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL)
+    # Ed25519 keys have no traditional OpenSSL format.
+    if key_type != "ed25519" or key_format is not PrivateFormat.TraditionalOpenSSL
 ]
 
 
-@pytest.mark.parametrize("lock", [NoEncryption(), BestAvailableEncryption(WORD.encode())])
-@pytest.mark.parametrize(("kind", "form"), FORMATS)
-def test_a_key_is_read_in_every_format_that_ssh_takes(
-    tmp_path: Path, kind: str, form: PrivateFormat, lock: KeySerializationEncryption
+@pytest.mark.parametrize("encryption", [NoEncryption(), BestAvailableEncryption(SECRET.encode())])
+@pytest.mark.parametrize(("key_type", "key_format"), FORMATS)
+def test_a_key_is_read_in_every_format_that_ssh_accepts(
+    tmp_path: Path, key_type: str, key_format: PrivateFormat, encryption: KeySerializationEncryption
 ) -> None:
-    private, transport = PRIVATE[kind], FakeTransport()
-    assert log_in(
-        transport, target(keys=(written(tmp_path / "key", private, form, lock),)), WITH_KEY
-    )
-    assert [key.get_base64() for key in transport.keys] == [public_line(kind).split()[1].decode()]
-    assert transport.keys[0].can_sign()
+    key_file = write_key(tmp_path / "key", PRIVATE_KEYS[key_type], key_format, encryption)
+    expected_base64 = public_line(key_type).split()[1].decode()
+    transport = FakeTransport()
+
+    error = login_error(transport, make_target(keys=(key_file,)), WITH_PASSPHRASE)
+
+    assert error  # the fake server rejects every key
+    assert [key.get_base64() for key in transport.offered_keys] == [expected_base64]
+    assert transport.offered_keys[0].can_sign()
 
 
-def test_passphrase_prompt_repeats_until_it_is_correct(locked: Path) -> None:
-    host = target(keys=(locked,))
-    typed, transport = ["never asked for", WORD, "another"], FakeTransport()
-    credentials = Credentials(Secrets({}, lambda _: typed.pop()), WITH_PASSWORD)
+def test_passphrase_prompt_repeats_until_it_is_correct(encrypted_key: Path) -> None:
+    host = make_target(keys=(encrypted_key,))
+    replies = ["another", SECRET, "never asked for"]
+    transport = FakeTransport()
+    credentials = Credentials(Secrets(environ={}, ask=lambda _: replies.pop(0)), WITH_PASSWORD)
     credentials.open([host, host])
     with pytest.raises(paramiko.AuthenticationException):
         credentials.log_in(transport, host)
-    assert (len(transport.keys), typed) == (1, ["never asked for"])
+
+    assert len(transport.offered_keys) == 1
+    assert replies == ["never asked for"]
+
+
+def count_passphrase_prompts(hosts: list[Target], passwords: Passwords) -> int:
+    prompts = []
+
+    def enter_passphrase(prompt: str) -> str:
+        prompts.append(prompt)
+        return SECRET
+
+    Credentials(Secrets(environ={}, ask=enter_passphrase), passwords).open(hosts)
+    return len(prompts)
 
 
 def test_default_key_passphrase_is_prompted_only_as_a_last_resort(
-    tmp_path: Path, locked: Path
+    tmp_path: Path, encrypted_key: Path
 ) -> None:
-    for others, ours, methods, left in (
-        ((), Passwords(), (), []),
-        ((written(tmp_path / "id_rsa"),), Passwords(), (), [WORD]),
-        ((), WITH_PASSWORD, (), [WORD]),
-        ((), WITH_PASSWORD, (PUBLIC_KEY,), []),
-    ):
-        typed = [WORD]
-        host = replace(target(*methods, keys=(locked, *others)), names_keys=False)
-        Credentials(Secrets({}, lambda _, typed=typed: typed.pop()), ours).open([host])
-        assert typed == left
+    # With names_keys=False, the keys are ssh's defaults and do not come from IdentityFile.
+    host = replace(make_target(keys=(encrypted_key,)), names_keys=False)
+    host_with_plain_key = replace(host, keys=(encrypted_key, write_key(tmp_path / "id_rsa")))
+    key_only_host = replace(host, methods=frozenset([PUBLIC_KEY]))
+
+    assert count_passphrase_prompts([host], Passwords()) == 1
+    assert count_passphrase_prompts([host_with_plain_key], Passwords()) == 0
+    assert count_passphrase_prompts([host], WITH_PASSWORD) == 0
+    assert count_passphrase_prompts([key_only_host], WITH_PASSWORD) == 1
 
 
 def test_passphrase_is_prompted_if_any_host_has_no_agent(
-    tmp_path: Path, locked: Path, agent: str
+    tmp_path: Path, encrypted_key: Path, agent: str
 ) -> None:
-    lock = BestAvailableEncryption(WORD.encode())
-    not_held = written(tmp_path / "id_rsa", PRIVATE["rsa"], PrivateFormat.PKCS8, lock)
-    for key, agents, left in (
-        (locked, [agent, ""], []),
-        (not_held, [agent, ""], []),
-        (not_held, [agent], [WORD]),
+    encryption = BestAvailableEncryption(SECRET.encode())
+    key_not_in_agent = write_key(
+        tmp_path / "id_rsa", PRIVATE_KEYS["rsa"], PrivateFormat.PKCS8, encryption
+    )
+    key_in_agent = encrypted_key
+    no_agent = ""
+
+    for key, agent_per_host, expected_prompts in (
+        (key_in_agent, [agent, no_agent], 1),
+        (key_not_in_agent, [agent, no_agent], 1),
+        (key_not_in_agent, [agent], 0),
     ):
-        typed = [WORD]
-        hosts = [replace(target(keys=(key,)), names_keys=False, agent=path) for path in agents]
-        Credentials(Secrets({}, lambda _, typed=typed: typed.pop()), Passwords()).open(hosts)
-        assert typed == left
+        hosts = [
+            replace(make_target(keys=(key,)), names_keys=False, agent=path)
+            for path in agent_per_host
+        ]
+        assert count_passphrase_prompts(hosts, Passwords()) == expected_prompts
 
 
 def test_certificate_is_offered_first_with_its_own_key(tmp_path: Path) -> None:
-    keys = tuple(written(tmp_path / kind, PRIVATE[kind]) for kind in ("ecdsa", "ed25519"))
-    builder = SSHCertificateBuilder(PRIVATE["ed25519"].public_key(), 1, SSHCertificateType.USER)
-    certificate = builder.valid_for_all_principals().valid_after(0).valid_before(2**40)
-    signed = certificate.sign(PRIVATE["ecdsa"]).public_bytes()
-    (tmp_path / "ed25519-cert.pub").write_bytes(signed)
+    keys = tuple(
+        write_key(tmp_path / key_type, PRIVATE_KEYS[key_type]) for key_type in ("ecdsa", "ed25519")
+    )
+    certificate = (
+        SSHCertificateBuilder()
+        .public_key(PRIVATE_KEYS["ed25519"].public_key())
+        .serial(1)
+        .type(SSHCertificateType.USER)
+        .valid_for_all_principals()
+        .valid_after(0)
+        .valid_before(2**40)
+        .sign(PRIVATE_KEYS["ecdsa"])
+    )
+    (tmp_path / "ed25519-cert.pub").write_bytes(certificate.public_bytes())
     transport = FakeTransport()
-    log_in(transport, target(keys=keys), WITH_KEY)
-    shown = [(key.get_name(), key.public_blob is not None) for key in transport.keys]
-    plain = [("ecdsa-sha2-nistp256", False), ("ssh-ed25519", False)]
-    assert shown == [("ssh-ed25519", True), *plain]
+
+    login_error(transport, make_target(keys=keys), WITH_PASSPHRASE)
+
+    offered_types = [key.get_name() for key in transport.offered_keys]
+    has_certificate = [key.public_blob is not None for key in transport.offered_keys]
+
+    assert offered_types == ["ssh-ed25519", "ecdsa-sha2-nistp256", "ssh-ed25519"]
+    assert has_certificate == [True, False, False]
 
 
 def test_no_key_is_offered_if_public_key_authentication_is_off(tmp_path: Path) -> None:
     transport = FakeTransport(PASSWORD)
-    log_in(transport, target(PASSWORD, keys=(written(tmp_path / "key"),)))
-    assert transport.tried == [(PASSWORD, WORD)]
+    login_error(transport, make_target(PASSWORD, keys=(write_key(tmp_path / "key"),)))
+    assert transport.attempts == [(PASSWORD, SECRET)]
 
 
 def test_second_factor_without_prompts_succeeds(tmp_path: Path) -> None:
-    """As PAM does for a user who has none (nullok)."""
+    """With nullok, PAM sends no prompt to a user who has no second factor.
 
-    class Silent(FakeTransport):
+    If there is a prompt, the client disconnects, because a wrong code counts as a failed login.
+    """
+
+    class PromptlessTransport(FakeTransport):
         def auth_publickey(self, user: str, key: paramiko.PKey) -> list[str]:
             return [KEYBOARD]
 
         def auth_interactive(self, user: str, handler: Callable[..., list[str]]) -> list[str]:
-            self._is_in = handler("", "", []) == []
+            self._is_authenticated = handler("", "", []) == []
             return []
 
-    class Asking(Silent):
+    class InteractiveTransport(PromptlessTransport):
         is_open = True
 
         def auth_interactive(self, user: str, handler: Callable[..., list[str]]) -> list[str]:
-            assert handler("", "", [("Code: ", False)]) == [] and not self.is_open
+            assert handler("", "", [("Code: ", False)]) == []
+            assert not self.is_open
             raise paramiko.AuthenticationException
 
         def close(self) -> None:
             self.is_open = False
 
-    key = written(tmp_path / "key")
-    for transport in Silent(), Asking():
-        is_refused = bool(log_in(transport, target(keys=(key,)), WITH_KEY))
-        assert is_refused is isinstance(transport, Asking)  # a wrong answer would be counted
+    host = make_target(keys=(write_key(tmp_path / "key"),))
+
+    assert not login_error(PromptlessTransport(), host, WITH_PASSPHRASE)
+    assert login_error(InteractiveTransport(), host, WITH_PASSPHRASE)

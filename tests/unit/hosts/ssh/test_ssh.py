@@ -1,4 +1,4 @@
-"""Many commands over few logins, on a host that is as long as its answers."""
+"""Running commands over reused SSH connections: retries, timeouts and output."""
 
 import math
 import socket
@@ -33,55 +33,61 @@ from tests.support.fakes.common import FakeClock
 
 
 class FakeHost(SshHost):
-    """A host that lets us in or not, and whose sessions break on demand: before a command is sent,
-    or after."""
+    """A host that can refuse logins, and break a connection before or after a command is sent.
+
+    The command "slow" blocks until ``slow_command_may_exit`` is set, and "late" times out.
+    """
 
     def __init__(self, clock: Any = None) -> None:
         unused: Any = None
         super().__init__(unused, unused, clock or Clock())
         self.sessions: list[Any] = []
         self.logins = 0
-        self.refuses = self.breaks_before = self.breaks_after = self.is_late = False
-        self.ran: list[str] = []
-        self.runs_slow, self.may_end = threading.Event(), threading.Event()
+        self.refuses_login = False
+        self.breaks_before_send = False
+        self.breaks_after_send = False
+        self.times_out = False
+        self.commands_run: list[str] = []
+        self.slow_command_started = threading.Event()
+        self.slow_command_may_exit = threading.Event()
 
     def connect(self) -> Any:
         self.logins += 1
-        if self.refuses:
+        if self.refuses_login:
             raise SshError("Connection refused")
         self.sessions.append(FakeSession(self))
         return self.sessions[-1]
 
-    def ask(self, command: str) -> CommandResult:
-        return self.run(command, 1, is_query=True)
+    def query(self, command: str) -> CommandResult:
+        return self.run(command, limit=1, is_query=True)
 
     @property
-    def open(self) -> int:
+    def open_connections(self) -> int:
         return sum(session.is_open for session in self.sessions)
 
 
 class FakeSession:
     def __init__(self, host: FakeHost) -> None:
         self.is_open = True
-        self.ran: list[str] = []
+        self.commands_run: list[str] = []
         self._host = host
 
     def run(self, command: str, limit: float, *_: object, **__: object) -> CommandResult:
         assert self.is_open
-        if self._host.breaks_before:
-            self._host.breaks_before = False
+        if self._host.breaks_before_send:
+            self._host.breaks_before_send = False
             raise SshError("the connection broke")
-        self._host.ran.append(command)
-        self.ran.append(command)
-        if self._host.breaks_after:
-            self._host.breaks_after = False
+        self._host.commands_run.append(command)
+        self.commands_run.append(command)
+        if self._host.breaks_after_send:
+            self._host.breaks_after_send = False
             raise SshError("the connection broke", sent=True)
         if command == "slow":
-            self._host.runs_slow.set()
-            self._host.may_end.wait(10)
-        if command == "late" or self._host.is_late:
+            self._host.slow_command_started.set()
+            self._host.slow_command_may_exit.wait(timeout=10)
+        if command == "late" or self._host.times_out:
             raise NotEnded(f"`{command}` did not finish within {limit:g} s", sent=True)
-        return CommandResult(command, 0, "", 0.1)
+        return CommandResult(command, status=0, answer="", seconds=0.1)
 
     def close(self) -> None:
         self.is_open = False
@@ -92,146 +98,207 @@ def host() -> FakeHost:
     return FakeHost()
 
 
-def started_slow(host: FakeHost) -> "Future[CommandResult]":
-    """Run a command that ends when the host lets it; return once it runs."""
-    slow = start_thread(lambda: host.run("slow", 10))
-    assert host.runs_slow.wait(10)
-    return slow
+def start_slow_command(host: FakeHost) -> "Future[CommandResult]":
+    """Start a command that blocks until ``host.slow_command_may_exit`` is set."""
+    slow_command = start_thread(lambda: host.run("slow", limit=10))
+    assert host.slow_command_started.wait(timeout=10)
+    return slow_command
 
 
 @pytest.mark.parametrize(
-    ("breaks", "how", "ran", "logins", "sent"),
+    ("fault", "options", "expected_commands"),
     [
-        ("breaks_after", {"is_query": True}, ["ps", "stop", "stop"], 2, None),
-        ("breaks_after", {}, ["ps", "stop"], 1, True),
-        ("breaks_before", {}, ["ps", "stop"], 2, None),
-        ("breaks_before", {"may_log_in": False}, ["ps"], 1, False),
+        pytest.param(
+            "breaks_after_send",
+            {"is_query": True},
+            ["ps", "stop", "stop"],
+            id="query that was sent",
+        ),
+        pytest.param("breaks_before_send", {}, ["ps", "stop"], id="command that was not sent"),
     ],
 )
-def test_only_unsent_or_harmless_commands_are_retried_after_reconnect(
-    host: FakeHost, breaks: str, how: Any, ran: list[str], logins: int, sent: bool | None
+def test_queries_and_unsent_commands_are_retried_after_reconnect(
+    host: FakeHost, fault, options, expected_commands
 ) -> None:
-    host.ask("ps")
-    setattr(host, breaks, True)
-    was_sent = None
-    try:
-        host.run("stop", 1, **how)
-    except SshError as error:
-        assert str(error) == "the connection broke"
-        was_sent = error.sent
-    assert (was_sent, host.ran, host.logins) == (sent, ran, logins)
-    assert host.open == (1 if sent is None else 0)
+    host.query("ps")  # opens the first connection
+    setattr(host, fault, True)
+
+    host.run("stop", limit=1, **options)
+
+    assert host.commands_run == expected_commands
+    assert host.logins == 2
+    assert host.open_connections == 1
 
 
-def test_a_stop_that_may_not_log_in_is_not_sent_without_a_connection(host: FakeHost) -> None:
-    for command, shown in (("sh", "stop"), ("stop", "")):
-        with pytest.raises(SshError, match="`stop` was not sent: not connected") as raised:
-            host.run(command, 1, shown=shown, may_log_in=False)
-        assert not raised.value.sent and host.logins == 0
+@pytest.mark.parametrize(
+    ("fault", "options", "expected_commands", "expected_sent"),
+    [
+        pytest.param("breaks_after_send", {}, ["ps", "stop"], True, id="command that was sent"),
+        pytest.param(
+            "breaks_before_send",
+            {"may_log_in": False},
+            ["ps"],
+            False,
+            id="new login is not allowed",
+        ),
+    ],
+)
+def test_command_is_not_retried_if_it_was_sent_or_may_not_log_in(
+    host: FakeHost, fault, options, expected_commands, expected_sent
+) -> None:
+    host.query("ps")  # opens the first connection
+    setattr(host, fault, True)
+
+    with pytest.raises(SshError) as raised:
+        host.run("stop", limit=1, **options)
+
+    assert str(raised.value) == "the connection broke"
+    assert raised.value.sent is expected_sent
+    assert host.commands_run == expected_commands
+    assert host.logins == 1
+    assert host.open_connections == 0
+
+
+@pytest.mark.parametrize(
+    ("command", "display_name"),
+    [
+        pytest.param("sh", "stop", id="with a display name"),
+        pytest.param("stop", "", id="without a display name"),
+    ],
+)
+def test_a_stop_that_may_not_log_in_is_not_sent_without_a_connection(
+    host: FakeHost, command, display_name
+) -> None:
+    with pytest.raises(SshError, match="`stop` was not sent: not connected") as raised:
+        host.run(command, limit=1, shown=display_name, may_log_in=False)
+    assert not raised.value.sent
+    assert host.logins == 0
 
 
 def test_a_command_that_still_runs_keeps_its_connection_to_itself(host: FakeHost) -> None:
-    slow = started_slow(host)
-    host.ask("ps")
-    assert host.logins == 2 and host.open == 2
+    slow_command = start_slow_command(host)
+    host.query("ps")
+    assert host.logins == 2
+    assert host.open_connections == 2
+
     host.close()
-    assert host.open == 1
-    host.may_end.set()
-    wait([slow])
-    assert host.open == 0
+    assert host.open_connections == 1
+
+    host.slow_command_may_exit.set()
+    wait([slow_command])
+    assert host.open_connections == 0
 
 
 def test_start_needs_no_new_login_while_the_stop_command_runs(host: FakeHost) -> None:
-    host.keep_open(2)
-    slow = started_slow(host)
-    host.refuses = True
-    assert host.run("start", 1).status == 0
-    host.may_end.set()
-    wait([slow])
+    host.keep_open(count=2)
+    slow_command = start_slow_command(host)
+    host.refuses_login = True
+    assert host.run("start", limit=1).status == 0
+
+    host.slow_command_may_exit.set()
+    wait([slow_command])
 
 
 def test_keep_open_reuses_live_connections_and_replaces_broken_ones(host: FakeHost) -> None:
     assert not host.has_spare
-    host.keep_open(1)
-    assert not host.has_spare  # one is to spare only beside another
+
+    host.keep_open(count=1)
+    assert not host.has_spare  # the only connection is not a spare
+
     for _ in range(3):
-        host.keep_open(2)
-    assert host.has_spare and (host.logins, host.open) == (2, 2)
-    host.breaks_before = True
-    host.keep_open(2)
-    assert (host.logins, host.open) == (3, 2)
+        host.keep_open(count=2)
+    assert host.has_spare
+    assert host.logins == 2
+    assert host.open_connections == 2
+
+    host.breaks_before_send = True
+    host.keep_open(count=2)
+    assert host.logins == 3
+    assert host.open_connections == 2
 
 
 def test_refused_login_is_retried_immediately_only_for_a_start(
     host: FakeHost,
 ) -> None:
-    host.refuses = True
+    host.refuses_login = True
     with pytest.raises(SshError, match="Connection refused"):
-        host.keep_open(1)  # before anything is stopped
+        host.keep_open(count=1)  # a roll does this before it stops the broker
     for _ in range(5):
         with pytest.raises(SshError, match="Connection refused"):
-            host.ask("ps")
+            host.query("ps")
     assert host.logins == 1
-    host.refuses = False
-    assert host.run("start", 1).status == 0
+
+    host.refuses_login = False
+    assert host.run("start", limit=1).status == 0
 
 
 def test_query_retries_the_login_10_s_after_a_refusal() -> None:
     clock = FakeClock()
-    clock.time = 0.0  # this machine has just booted
+    clock.time = 0.0  # the monotonic clock starts at 0 when the machine boots
     host = FakeHost(clock)
-    host.refuses = True
-    for seconds, logins in ((0, 1), (9.5, 1), (0.5, 2)):
+    host.refuses_login = True
+    for seconds, expected_logins in ((0, 1), (9.5, 1), (0.5, 2)):
         clock.sleep(seconds)
         with pytest.raises(SshError, match="Connection refused"):
-            host.ask("ps")
-        assert host.logins == logins
+            host.query("ps")
+        assert host.logins == expected_logins
 
 
 def test_start_reconnects_if_all_kept_connections_broke(host: FakeHost) -> None:
-    host.keep_open(2)
-    host.breaks_before = True
-    assert host.run("start", 1).status == 0
-    assert host.ran[-1] == "start" and (host.logins, host.open) == (3, 1)
+    host.keep_open(count=2)
+    host.breaks_before_send = True
+
+    assert host.run("start", limit=1).status == 0
+    assert host.commands_run[-1] == "start"
+    assert host.logins == 3
+    assert host.open_connections == 1
 
 
 def test_query_timeout_keeps_connections_and_start_uses_an_idle_one(
     host: FakeHost,
 ) -> None:
-    """`ps` may take longer than its limit on a busy host: its connections are well all the same.
-    sshd may allow one command at a time in each (MaxSessions)."""
-    host.keep_open(2)
-    host.refuses = True
-    for late in range(5):
+    """On a busy host, `ps` may time out although the connections are fine.
+
+    The start needs an idle connection, because sshd may allow one command on each (MaxSessions).
+    """
+    host.keep_open(count=2)
+    host.refuses_login = True
+
+    with pytest.raises(SshError, match="did not finish"):
+        host.query("late")
+    host.run("start", limit=1)
+    (idle_session,) = (session for session in host.sessions if "late" not in session.commands_run)
+    assert idle_session.commands_run[-1] == "start"
+
+    for _ in range(4):
         with pytest.raises(SshError, match="did not finish"):
-            host.ask("late")
-        if late == 0:
-            host.run("start", 1)
-            (quiet,) = (session for session in host.sessions if "late" not in session.ran)
-            assert quiet.ran[-1] == "start"
-    assert host.run("start", 1).status == 0 and (host.logins, host.open) == (2, 2)
+            host.query("late")
+    assert host.run("start", limit=1).status == 0
+    assert host.logins == 2
+    assert host.open_connections == 2
 
 
 def test_connection_is_closed_after_its_command_times_out(host: FakeHost) -> None:
-    slow = started_slow(host)
+    slow_command = start_slow_command(host)
     host.close()
-    host.is_late = True
-    host.may_end.set()
-    wait([slow])
-    assert host.open == 0
+    host.times_out = True
+    host.slow_command_may_exit.set()
+    wait([slow_command])
+
+    assert host.open_connections == 0
 
 
 class FakeChannel:
-    """A channel on which a command never ends, unless its sending fails, or the host closes it."""
+    """A channel whose command never exits. Optionally, sending fails or the host closes it."""
 
     closed = False
 
-    def __init__(self, fails: bool, closes: bool) -> None:
-        self._fails = fails
-        self.eof_received = self._closes = closes
+    def __init__(self, send_fails: bool, closes_channel: bool) -> None:
+        self._send_fails = send_fails
+        self.eof_received = self._closes_channel = closes_channel
 
     def exec_command(self, _command: str) -> None:
-        if self._fails:
+        if self._send_fails:
             raise EOFError
 
     def sendall(self, _text: bytes) -> None:
@@ -246,7 +313,7 @@ class FakeChannel:
     recv_stderr_ready = recv_ready
 
     def exit_status_ready(self) -> bool:
-        return self._closes
+        return self._closes_channel
 
     def recv_exit_status(self) -> int:
         return -1  # what paramiko returns for a channel that was closed without a status
@@ -255,15 +322,16 @@ class FakeChannel:
         pass
 
 
-class Loud(FakeChannel):
-    """Its command has ended, and left behind what prints without an end, or nothing."""
+class EndlessOutputChannel(FakeChannel):
+    """The command has exited, but a child process keeps the channel open and may keep printing."""
 
-    def __init__(self, prints: bool = True) -> None:
-        super().__init__(fails=False, closes=True)
-        self.eof_received, self._prints = False, prints
+    def __init__(self, keeps_printing: bool = True) -> None:
+        super().__init__(send_fails=False, closes_channel=True)
+        self.eof_received = False
+        self._keeps_printing = keeps_printing
 
     def recv_ready(self) -> bool:
-        return self._prints
+        return self._keeps_printing
 
     def recv(self, _size: int) -> bytes:
         return b"x"
@@ -272,181 +340,246 @@ class Loud(FakeChannel):
         return 0
 
 
-class Sudden(Loud):
-    """Its last output arrives with its end, right after the first look for output."""
+class LateOutputChannel(EndlessOutputChannel):
+    """A channel whose last output arrives together with EOF, just after the first poll."""
 
-    looks = 0
+    poll_count = 0
 
     def recv_ready(self) -> bool:
-        self.looks += 1
+        self.poll_count += 1
         self.eof_received = True
-        return self.looks == 2
+        return self.poll_count == 2
 
 
 class FakeTransport:
-    def __init__(self, opens: bool = True, sends: bool = True, closes: bool = False) -> None:
-        self._opens, self._sends, self._closes = opens, sends, closes
+    def __init__(
+        self, can_open: bool = True, can_send: bool = True, closes_channel: bool = False
+    ) -> None:
+        self._can_open = can_open
+        self._can_send = can_send
+        self._closes_channel = closes_channel
         self.timeout: float | None = None
 
     def open_session(self, timeout: float | None = None) -> FakeChannel:
         self.timeout = timeout
-        if not self._opens:
+        if not self._can_open:
             raise EOFError
-        return FakeChannel(not self._sends, self._closes)
+        return FakeChannel(not self._can_send, self._closes_channel)
 
 
-def over(transport: Any) -> SshSession:
+def make_session(transport: Any) -> SshSession:
     return SshSession(transport, Links(), "n1")
 
 
-def test_channel_failure_reports_whether_the_command_was_sent() -> None:
-    for transport, sent, words in (
-        (FakeTransport(opens=False), False, "`stop` was not sent: the host closed the"),
-        (FakeTransport(sends=False), True, "lost while `stop` was running"),
-        (FakeTransport(closes=True), True, "lost while `stop` was running"),
-        (FakeTransport(), True, "`stop` did not finish within 0 s"),
-    ):
-        with pytest.raises(SshError, match=words) as raised:
-            over(transport).run("stop", 0.05)
-        assert raised.value.sent is sent
-        assert isinstance(raised.value, NotEnded) is ("did not finish" in words)
-        assert transport.timeout == OPEN_CHANNEL_TIMEOUT_S
-    for length, words in (
+@pytest.mark.parametrize(
+    ("transport", "expected_sent", "expected_message"),
+    [
+        pytest.param(
+            FakeTransport(can_open=False),
+            False,
+            "`stop` was not sent: the host closed the",
+            id="channel does not open",
+        ),
+        pytest.param(
+            FakeTransport(can_send=False), True, "lost while `stop` was running", id="sending fails"
+        ),
+        pytest.param(
+            FakeTransport(closes_channel=True),
+            True,
+            "lost while `stop` was running",
+            id="host closes the channel",
+        ),
+        pytest.param(FakeTransport(), True, "`stop` did not finish within 0 s", id="timeout"),
+    ],
+)
+def test_channel_failure_reports_whether_the_command_was_sent(
+    transport, expected_sent, expected_message
+) -> None:
+    with pytest.raises(SshError, match=expected_message) as raised:
+        make_session(transport).run("stop", limit=0.05)
+
+    assert raised.value.sent is expected_sent
+    assert isinstance(raised.value, NotEnded) is ("did not finish" in expected_message)
+    assert transport.timeout == OPEN_CHANNEL_TIMEOUT_S
+
+
+@pytest.mark.parametrize(
+    ("length", "expected_message"),
+    [
         (300, "`x{300}` did not finish"),
         (301, r"`x{300}\.\.\.` did not finish"),
-    ):
-        with pytest.raises(SshError, match=words):
-            over(FakeTransport()).run("sh", 0.05, shown="x" * length)
+    ],
+)
+def test_command_in_an_error_is_shortened_to_300_characters(length, expected_message) -> None:
+    with pytest.raises(SshError, match=expected_message):
+        make_session(FakeTransport()).run("sh", limit=0.05, shown="x" * length)
 
 
 def test_a_long_command_is_masked_before_it_is_shortened() -> None:
     with pytest.raises(NotEnded) as raised:
-        over(FakeTransport()).run("sh", 0.05, shown=f"hook --token 'open sesame {'x' * 300}'")
+        make_session(FakeTransport()).run(
+            "sh", limit=0.05, shown=f"hook --token 'open sesame {'x' * 300}'"
+        )
     assert "sesame" not in str(raised.value)
 
 
 def test_command_is_not_sent_if_a_blocker_appears() -> None:
     with pytest.raises(SshError, match="`stop` was not sent: broker 2 is down") as raised:
-        over(FakeTransport()).run("stop", 0.05, find_blocker=lambda: "broker 2 is down")
+        make_session(FakeTransport()).run(
+            "stop", limit=0.05, find_blocker=lambda: "broker 2 is down"
+        )
     assert not raised.value.sent
 
 
-@pytest.mark.parametrize("prints", [True, False])
+@pytest.mark.parametrize(
+    ("keeps_printing", "grace_s", "drain_s"),
+    [
+        pytest.param(True, 0.1, math.inf, id="GRACE_S limits endless output"),
+        pytest.param(False, math.inf, 0.1, id="DRAIN_S limits the wait on a silent channel"),
+    ],
+)
 def test_output_after_the_command_exits_is_read_only_briefly(
-    monkeypatch: pytest.MonkeyPatch, prints: bool
+    monkeypatch: pytest.MonkeyPatch, keeps_printing: bool, grace_s: float, drain_s: float
 ) -> None:
-    monkeypatch.setattr(client, "GRACE_S", 0.1 if prints else math.inf)
-    monkeypatch.setattr(client, "DRAIN_S", math.inf if prints else 0.1)
-    status, *_ = client._read_until_exit(Loud(prints), deadline=math.inf)
-    assert status == 0
+    monkeypatch.setattr(client, "GRACE_S", grace_s)
+    monkeypatch.setattr(client, "DRAIN_S", drain_s)
+    exit_code, *_ = client._read_until_exit(EndlessOutputChannel(keeps_printing), deadline=math.inf)
+
+    assert exit_code == 0
 
 
 def test_output_that_arrives_with_the_exit_code_is_read() -> None:
-    channel = Sudden()
+    channel = LateOutputChannel()
     assert client._read_until_exit(channel, deadline=math.inf) == (0, "", "x")
-    assert channel.looks == 3  # no more output is waited for after the end of the streams
+    assert channel.poll_count == 3  # polling stops at the first empty poll after EOF
 
 
 def test_login_timeout_covers_opening_the_first_session() -> None:
-    """PAM's session modules run when the login has succeeded already."""
+    """PAM's session modules run after authentication, and can delay the first session."""
     transport = FakeTransport()
-    session = over(transport)
-    session.open_first(60.0)
+    session = make_session(transport)
+    session.open_first(limit=60.0)
     assert transport.timeout == 60.0
+
+    # The first command uses the channel that is already open.
     transport.timeout = None
-    for used in (
-        None,
-        OPEN_CHANNEL_TIMEOUT_S,
-    ):  # the first command goes over the channel that is open
-        with pytest.raises(SshError, match="did not finish within"):
-            session.run("true", 0.05)
-        assert transport.timeout == used
+    with pytest.raises(SshError, match="did not finish within"):
+        session.run("true", limit=0.05)
+    assert transport.timeout is None
+
+    # The second command opens a new channel with the normal timeout.
+    with pytest.raises(SshError, match="did not finish within"):
+        session.run("true", limit=0.05)
+    assert transport.timeout == OPEN_CHANNEL_TIMEOUT_S
 
 
-class Server(paramiko.ServerInterface):
-    """Lets everybody in. Its PAM may hold up the session; its programs repeat what they read."""
+class EchoServer(paramiko.ServerInterface):
+    """An SSH server that accepts any user. Each command echoes its input until it reads "end".
 
-    def __init__(self, is_held_up: bool = False) -> None:
-        self.goes_on = threading.Event()
-        if not is_held_up:
-            self.goes_on.set()
+    With ``delays_session``, opening a session blocks, as it does with a slow PAM module.
+    """
+
+    def __init__(self, delays_session: bool = False) -> None:
+        self.may_open_session = threading.Event()
+        if not delays_session:
+            self.may_open_session.set()
 
     def check_auth_none(self, username: str) -> int:
         return AUTH_SUCCESSFUL
 
     def check_channel_request(self, kind: str, chanid: int) -> int:
-        self.goes_on.wait(10)
+        self.may_open_session.wait(timeout=10)
         return OPEN_SUCCEEDED
 
     def check_channel_exec_request(self, channel: paramiko.Channel, command: bytes) -> bool:
-        def repeat() -> None:
+        def echo() -> None:
             with channel:
                 while (text := channel.recv(TAIL)) and text != b"end\n":
                     channel.sendall(text)
 
-        start_thread(repeat)
+        start_thread(echo)
         return True
 
 
 @contextmanager
-def logged_in(host: Server) -> Iterator[SshSession]:
-    ours, theirs = socket.socketpair()
-    server, transport = paramiko.Transport(theirs), paramiko.Transport(ours)
+def logged_in(host: EchoServer) -> Iterator[SshSession]:
+    client_socket, server_socket = socket.socketpair()
+    server = paramiko.Transport(server_socket)
+    transport = paramiko.Transport(client_socket)
     with closing(server), closing(transport):
         server.add_server_key(paramiko.ECDSAKey.generate())
         server.start_server(threading.Event(), host)
         transport.start_client(timeout=10)
         transport.auth_none("me")
         yield SshSession(transport, Links(), "ssh me@n1")
-        host.goes_on.set()
+        host.may_open_session.set()
 
 
 def test_session_timeout_after_the_login_is_reported() -> None:
-    with logged_in(Server(is_held_up=True)) as session, pytest.raises(SshError) as raised:
-        session.open_first(0.3)
-    told = "ssh me@n1: logged in, but the host did not open a session within 0.3 s."
-    assert str(raised.value).startswith(told) and raised.value.code == "ssh-unreachable"
+    with logged_in(EchoServer(delays_session=True)) as session, pytest.raises(SshError) as raised:
+        session.open_first(limit=0.3)
+    expected_message = "ssh me@n1: logged in, but the host did not open a session within 0.3 s."
+
+    assert str(raised.value).startswith(expected_message)
+    assert raised.value.code == "ssh-unreachable"
 
 
 def test_remote_program_responds_to_input_until_it_exits() -> None:
-    """As the guard of a broker does."""
-    with logged_in(Server()) as session:
-        talk = RemoteProgram(session, "guard", "script\nresting\n")
-        assert talk.prints("resting", 10)
-        talk.say("acting")
-        assert not talk.prints("resting", 0.05)
-        talk.say("resting")
-        assert talk.prints("resting", 10)
-        talk.say("end")
-        assert not talk.prints("resting", 3600)  # a program that has ended is not waited for
-        talk.say("resting")  # which is lost
+    """The tool talks to the guard script on a broker's host in this way."""
+    with logged_in(EchoServer()) as session:
+        program = RemoteProgram(session, "guard", "script\nresting\n")
+        assert program.prints("resting", limit=10)
+        program.say("acting")
+        assert not program.prints("resting", limit=0.05)
+        program.say("resting")
+        assert program.prints("resting", limit=10)
+
+        # "end" makes the program exit. A wait then returns at once, and more input is dropped.
+        program.say("end")
+        assert not program.prints("resting", limit=3600)
+        program.say("resting")
+
         with pytest.raises(SshError, match="`guard` was not sent: the host closed") as raised:
-            RemoteProgram(over(FakeTransport(opens=False)), "guard", "")
+            RemoteProgram(make_session(FakeTransport(can_open=False)), "guard", "")
     assert raised.value.code == "ssh-unreachable"
 
 
 def test_command_on_an_already_closed_channel_is_reported_as_not_sent() -> None:
     """A login leaves a channel open for the first command, and sshd may close it meanwhile."""
-    session = over(FakeTransport())
-    session.open_first(1)
+    session = make_session(FakeTransport())
+    session.open_first(limit=1)
     session._first.closed = True
     with pytest.raises(SshError, match="`start` was not sent: the host closed") as raised:
-        session.run("start", 1)
+        session.run("start", limit=1)
+
     assert not raised.value.sent
 
 
-def test_shell_startup_output_is_ignored() -> None:
-    wanted = {
-        f"tput: No value for $TERM\n{BEGIN}\n0\n": "0",
-        f"+ sh -c 'echo {BEGIN}'\n{BEGIN}\n": "",
-        f"{BEGIN}\nsudo: no\n  tty\n": "sudo: no\n  tty",
-        f"\n{BEGIN}\n\n{BEGIN}\n0\n": "0",  # both streams in one
-        "Welcome to kafka1\n0\n": "",  # whatever ran there, it was not our command
-        f"word=sesame\n{'x' * TAIL}": "x" * TAIL,  # the cut took the name of a secret
-    }
-    assert {written: _own_lines(written.encode()) for written in wanted} == wanted
-    assert _own_output(b"x" * TAIL + b"\nend", b"") == ("end", "")
-    assert _own_output(b"", b"This account is not available") == (
-        "",
-        "This account is not available",
-    )
+@pytest.mark.parametrize(
+    ("raw_output", "expected_output"),
+    [
+        pytest.param(f"tput: No value for $TERM\n{BEGIN}\n0\n", "0", id="warning from the profile"),
+        pytest.param(f"+ sh -c 'echo {BEGIN}'\n{BEGIN}\n", "", id="shell trace"),
+        pytest.param(f"{BEGIN}\nsudo: no\n  tty\n", "sudo: no\n  tty", id="several lines"),
+        pytest.param(f"\n{BEGIN}\n\n{BEGIN}\n0\n", "0", id="stdout and stderr are merged"),
+        pytest.param("Welcome to kafka1\n0\n", "", id="the command never ran"),
+        pytest.param(
+            f"word=sesame\n{'x' * TAIL}",
+            "x" * TAIL,
+            id="truncated first line may have lost the name of a secret",
+        ),
+    ],
+)
+def test_shell_startup_output_is_ignored(raw_output, expected_output) -> None:
+    """The command's own output starts after the line `BEGIN`. Only `TAIL` bytes are kept."""
+    assert _own_lines(raw_output.encode()) == expected_output
+
+
+def test_partial_first_line_of_truncated_output_is_dropped() -> None:
+    assert _own_output(stdout=b"x" * TAIL + b"\nend", stderr=b"") == ("end", "")
+
+
+def test_error_from_the_login_shell_is_kept_if_the_command_never_ran() -> None:
+    stdout, stderr = _own_output(stdout=b"", stderr=b"This account is not available")
+    assert stdout == ""
+    assert stderr == "This account is not available"

@@ -1,4 +1,4 @@
-"""With --over-ssh, each address is reached from its own host, whatever name SSH has for it."""
+"""With --over-ssh, each address is reached through an SSH tunnel to the host that it belongs to."""
 
 import resource
 import socket
@@ -30,18 +30,18 @@ from tests.support.fakes.kafka import FakeKafka
 from tests.support.fakes.sockets import listening
 
 
-class Route:
-    """SSH to a host that finds itself by its name, which this machine cannot look up."""
+class FakeSshHost:
+    """An SSH host that forwards connections to its own name, which only that host can resolve."""
 
     logger: Any = None
 
-    def __init__(self, name: str, refuses: bool = False) -> None:
+    def __init__(self, name: str, refuses_login: bool = False) -> None:
         self.sock = socket.socket()
         self._name = name
-        self.refuses = refuses
+        self.refuses_login = refuses_login
 
     def connect_unless_refused(self) -> SshSession:
-        if self.refuses:
+        if self.refuses_login:
             raise SshError("Connection refused")
         transport: Any = self
         return SshSession(transport, Links(), self._name)
@@ -49,21 +49,26 @@ class Route:
     def is_active(self) -> bool:
         return True
 
-    def open_channel(self, _kind: str, to: tuple[str, int], *_from: object, timeout: float) -> Any:
-        assert to[0] == self._name
-        return socket.create_connection(("127.0.0.1", to[1]), timeout)
+    def open_channel(
+        self, _kind: str, destination: tuple[str, int], *_from: object, timeout: float
+    ) -> Any:
+        assert destination[0] == self._name
+        return socket.create_connection(("127.0.0.1", destination[1]), timeout)
 
 
-@pytest.mark.parametrize(("template", "is_known"), [("{host}.x", True), ("node-{id}", False)])
+@pytest.mark.parametrize(("template", "is_shared"), [("{host}.x", True), ("node-{id}", False)])
 def test_bootstrap_server_shares_a_tunnel_only_if_ssh_host_has_no_id(
-    tmp_path: Path, template: str, is_known: bool
+    tmp_path: Path, template: str, is_shared: bool
 ) -> None:
     argv = ["--bootstrap-server", "kafka1:9092", "--over-ssh", f"--ssh-host={template}"]
     environ = {"HOME": str(tmp_path)}
-    setup = make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
-    route: Any = Route("kafka1")
-    tunnel = setup.tunnels.of_node(Broker(1, "kafka1"), route)
-    assert (setup.tunnels.to(("kafka1", 9092)) is tunnel) is is_known
+    setup = make_setup(
+        arguments.parse(argv), argv, environ, ask=None, report=Report(CapturedOutput())
+    )
+    ssh_host: Any = FakeSshHost("kafka1")
+    tunnel = setup.tunnels.of_node(Broker(1, "kafka1"), ssh_host)
+
+    assert (setup.tunnels.to(("kafka1", 9092)) is tunnel) is is_shared
 
 
 def test_kafka_requests_are_tunnelled_through_the_listeners_host(tmp_path: Path) -> None:
@@ -72,75 +77,96 @@ def test_kafka_requests_are_tunnelled_through_the_listeners_host(tmp_path: Path)
         servers = f"kafka1:{port},kafka2:{port}"
         argv = ["--bootstrap-server", servers, "--over-ssh", "--ssh-host=node-{id}"]
         environ = {"HOME": str(tmp_path)}
-        setup = make_setup(arguments.parse(argv), argv, environ, None, Report(CapturedOutput()))
-        brokers = {number: Broker(number, f"kafka{number}", port=port) for number in (1, 2)}
+        setup = make_setup(
+            arguments.parse(argv), argv, environ, ask=None, report=Report(CapturedOutput())
+        )
+        brokers = {
+            broker_id: Broker(broker_id, f"kafka{broker_id}", port=port) for broker_id in (1, 2)
+        }
         registry: Any = setup.registry
-        registry.addresses = {number: (node.host, port) for number, node in brokers.items()}
-        routes: Any = {1: Route("kafka1", refuses=True), 2: Route("kafka2")}
-        for number, route in routes.items():
-            setup.tunnels.of_node(brokers[number], route)
-        setup.tunnels.log_in(registry.servers)  # one of them is enough
+        registry.addresses = {
+            broker_id: (broker.host, port) for broker_id, broker in brokers.items()
+        }
+        ssh_hosts: Any = {1: FakeSshHost("kafka1", refuses_login=True), 2: FakeSshHost("kafka2")}
+        for broker_id, ssh_host in ssh_hosts.items():
+            setup.tunnels.of_node(brokers[broker_id], ssh_host)
+        setup.tunnels.log_in(registry.servers)  # one successful login is enough
         client = registry.client
-        assert client.cluster(("kafka2", port), 10).cluster_id == node.state.cluster_id
+        assert client.cluster(("kafka2", port), timeout=10).cluster_id == node.state.cluster_id
         with pytest.raises(KafkaUnavailable, match="kafka1:.* responding: SSH: Connection refused"):
-            client.cluster(("kafka1", port), 10)
-        routes[1].refuses = False
-        assert client.cluster(("kafka1", port), 10).cluster_id == node.state.cluster_id
+            client.cluster(("kafka1", port), timeout=10)
+        ssh_hosts[1].refuses_login = False
+        assert client.cluster(("kafka1", port), timeout=10).cluster_id == node.state.cluster_id
 
 
 @pytest.mark.parametrize(
-    ("lets_in_after", "refuses_after", "waited_s"),
-    [([5, 30], [1], 5), ([0, 30], [0], 0), ([], [1, 20], 20)],
+    ("success_delays_s", "failure_delays_s", "expected_wait_s"),
+    [
+        pytest.param([5, 30], [1], 5, id="success after a failure"),
+        pytest.param([0, 30], [0], 0, id="immediate success"),
+        pytest.param([], [1, 20], 20, id="all logins fail"),
+    ],
 )
 def test_first_request_waits_for_one_login_or_for_all_to_fail(
-    lets_in_after: list[int], refuses_after: list[int], waited_s: int
+    success_delays_s: list[int], failure_delays_s: list[int], expected_wait_s: int
 ) -> None:
-    clock, logins = FakeClock(), list[Future[None]]()
-    for seconds in lets_in_after:
+    clock = FakeClock()
+    logins = list[Future[None]]()
+    for seconds in success_delays_s:
         logins.append(Future())
         clock.call_later(seconds, partial(logins[-1].set_result, None))
-    for seconds in refuses_after:
+    for seconds in failure_delays_s:
         logins.append(Future())
         clock.call_later(seconds, partial(logins[-1].set_exception, SshError("Connection refused")))
-    clock.sleep(0)
+    clock.sleep(0)  # completes the logins that have no delay
 
-    class Planned(Tunnels):
+    class ScriptedTunnels(Tunnels):
         def to(self, address: Address) -> Any:
             return SimpleNamespace(log_in=logins.pop)
 
     factory: Any = SimpleNamespace(clock=clock)
-    began = clock.now()
-    Planned(factory).log_in([("127.0.0.1", 9092)] * len(logins))
-    assert clock.now() - began == waited_s
+    started_at = clock.now()
+    ScriptedTunnels(factory).log_in([("127.0.0.1", 9092)] * len(logins))
+
+    assert clock.now() - started_at == expected_wait_s
 
 
-class Shaky(Route):
-    """SSH to 127.0.0.1 that counts its logins. A login or a channel waits while its gate is not
-    set. A connection may end, and raise ``error`` for each channel, until the next login."""
+class FlakySshHost(FakeSshHost):
+    """An SSH host at 127.0.0.1 that counts logins, and that a test can block or break.
+
+    Clear ``may_log_in`` or ``may_open_channel`` to block that step. ``is_closed`` and ``error``
+    (which is raised when a channel is opened) apply until the next login.
+    """
 
     def __init__(self) -> None:
         super().__init__("127.0.0.1")
-        self.logins, self.has_ended = 0, False
+        self.logins = 0
+        self.is_closed = False
         self.error: Exception | None = None
-        self.lets_in, self.opens, self.is_opening = (threading.Event() for _ in range(3))
-        self.lets_in.set()
-        self.opens.set()
+        self.may_log_in = threading.Event()
+        self.may_open_channel = threading.Event()
+        self.channel_requested = threading.Event()
+        self.may_log_in.set()
+        self.may_open_channel.set()
 
     def connect_unless_refused(self) -> SshSession:
-        self.lets_in.wait(10)
-        self.logins, self.has_ended, self.error = self.logins + 1, False, None
+        self.may_log_in.wait(timeout=10)
+        self.logins = self.logins + 1
+        self.is_closed = False
+        self.error = None
         return super().connect_unless_refused()
 
     def is_active(self) -> bool:
-        return not self.has_ended
+        return not self.is_closed
 
-    def open_channel(self, *where: Any, timeout: float) -> Any:
-        self.is_opening.set()
-        self.opens.wait(10)
+    def open_channel(self, *channel_arguments: Any, timeout: float) -> Any:
+        self.channel_requested.set()
+        self.may_open_channel.wait(timeout=10)
         if self.error:
-            self.has_ended = isinstance(self.error, paramiko.SSHException)  # as in paramiko
+            # When paramiko raises SSHException here, it already knows that the connection closed.
+            self.is_closed = isinstance(self.error, paramiko.SSHException)
             raise self.error
-        return super().open_channel(*where, timeout=timeout)
+        return super().open_channel(*channel_arguments, timeout=timeout)
 
 
 @pytest.fixture
@@ -152,44 +178,51 @@ def address() -> Iterator[Address]:
 def test_slow_login_or_channel_delays_no_request_past_its_timeout(
     address: Address,
 ) -> None:
-    route: Any = Shaky()
-    tunnel = Tunnel(route)
-    route.lets_in.clear()
+    ssh_host: Any = FlakySshHost()
+    tunnel = Tunnel(ssh_host)
+
+    # Requests time out while the login is blocked.
+    ssh_host.may_log_in.clear()
     for _ in range(2):
         with pytest.raises(OSError, match=f"SSH: {NOT_YET}"):
-            tunnel.connect(address, 0.01)
-    route.opens.clear()
-    route.lets_in.set()
-    slow = start_thread(lambda: tunnel.connect(address, 10))
-    assert route.is_opening.wait(10)
+            tunnel.connect(address, timeout=0.01)
+
+    # A request also times out while an earlier one is blocked opening its channel.
+    ssh_host.may_open_channel.clear()
+    ssh_host.may_log_in.set()
+    slow_request = start_thread(lambda: tunnel.connect(address, timeout=10))
+    assert ssh_host.channel_requested.wait(timeout=10)
+
     with pytest.raises(OSError, match="SSH: timed out waiting for other forwarded connections"):
-        tunnel.connect(address, 0.01)
-    route.opens.set()
-    slow.result().close()
-    assert route.logins == 1
+        tunnel.connect(address, timeout=0.01)
+    ssh_host.may_open_channel.set()
+    slow_request.result().close()
+    assert ssh_host.logins == 1
 
 
 def test_broken_connection_is_replaced_within_the_same_request(address: Address) -> None:
-    """paramiko may know of its end before a channel is asked for, meanwhile, or not yet."""
-    route: Any = Shaky()
-    tunnel = Tunnel(route)
-    tunnel.connect(address, 10).close()
-    for logins, has_ended, error in (
+    """paramiko may detect a broken connection before, while or only after it opens a channel."""
+    ssh_host: Any = FlakySshHost()
+    tunnel = Tunnel(ssh_host)
+    tunnel.connect(address, timeout=10).close()
+    for expected_logins, is_closed, error in (
         (2, True, None),
         (3, False, paramiko.SSHException("Unable to open channel.")),
         (4, False, EOFError()),
     ):
-        route.has_ended, route.error = has_ended, error
-        tunnel.connect(address, 10).close()
-        assert route.logins == logins
+        ssh_host.is_closed = is_closed
+        ssh_host.error = error
+        tunnel.connect(address, timeout=10).close()
+        assert ssh_host.logins == expected_logins
 
 
 def test_tunnel_raises_the_open_file_limit() -> None:
-    before = _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    route: Any = Route("127.0.0.1")
+    original_limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    _, hard_limit = original_limits
+    ssh_host: Any = FakeSshHost("127.0.0.1")
     try:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 1024), hard))
-        Tunnel(route)
-        assert resource.getrlimit(resource.RLIMIT_NOFILE) == (min(hard, 65536), hard)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard_limit, 1024), hard_limit))
+        Tunnel(ssh_host)
+        assert resource.getrlimit(resource.RLIMIT_NOFILE) == (min(hard_limit, 65536), hard_limit)
     finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, before)
+        resource.setrlimit(resource.RLIMIT_NOFILE, original_limits)

@@ -14,5 +14,5 @@ from tests.tools.start_check_jar import JAR, JDK, compile_classes, find_javac
 def test_jar_matches_its_source():
     """If this fails, run `python -m tests.tools.start_check_jar`."""
     with zipfile.ZipFile(JAR) as jar:
-        shipped = {name: jar.read(name) for name in jar.namelist()}
-    assert shipped == compile_classes(find_javac())
+        shipped_classes = {name: jar.read(name) for name in jar.namelist()}
+    assert shipped_classes == compile_classes(find_javac())

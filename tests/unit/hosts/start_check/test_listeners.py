@@ -1,10 +1,10 @@
-"""The TLS listeners of a node, from the lines of the start check."""
+"""Parsing a node's TLS listeners from the output of the start check."""
 
 from kafka_rolling_restart.hosts.start_check.listeners import parse_listeners
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.tls import TlsListener
 
-KRAFT = {
+KRAFT_PROPERTIES = {
     "node.id": "1",
     "controller.listener.names": "CONTROLLER",
     "controller.quorum.voters": "1@voter1:9093,2@voter2:9093",
@@ -12,17 +12,20 @@ KRAFT = {
 }
 
 
-def listeners(headings, values, hidden=()):
-    settings = NextSettings(KRAFT | values, frozenset(hidden))
-    return parse_listeners([("listener", heading) for heading in headings], settings, 0)
+def parse_tls_listeners(headings, properties, hidden=()):
+    """Each heading is a listener's name and role. ``hidden`` settings use a config provider."""
+    settings = NextSettings(KRAFT_PROPERTIES | properties, frozenset(hidden))
+    return parse_listeners([("listener", heading) for heading in headings], settings, started_ms=0)
 
 
 def test_addresses_and_advertised_names_come_from_the_settings():
-    values = {
+    properties = {
         "listeners": "clients://:9094,BROKERS://[::1]:9092",
         "advertised.listeners": "CLIENTS://kafka1:443",
     }
-    assert listeners(["CLIENTS server", "BROKERS server", "CONTROLLER client"], values) == [
+    assert parse_tls_listeners(
+        ["CLIENTS server", "BROKERS server", "CONTROLLER client"], properties
+    ) == [
         TlsListener("CLIENTS", address=("127.0.0.1", 9094), advertised_host="kafka1"),
         TlsListener("BROKERS", address=("::1", 9092), advertised_host="::1", is_internal=True),
         TlsListener("CONTROLLER", is_server=False, is_internal=True),
@@ -30,15 +33,16 @@ def test_addresses_and_advertised_names_come_from_the_settings():
 
 
 def test_controller_is_verified_by_its_name_in_the_quorum():
-    values = {"listeners": "CONTROLLER://0.0.0.0:9093"}
-    (listener,) = listeners(["CONTROLLER server"], values)
+    properties = {"listeners": "CONTROLLER://0.0.0.0:9093"}
+    (listener,) = parse_tls_listeners(["CONTROLLER server"], properties)
     assert listener.advertised_host == "voter1"
-    unverified = values | {"ssl.endpoint.identification.algorithm": ""}
-    (listener,) = listeners(["CONTROLLER server"], unverified)
+
+    without_verification = properties | {"ssl.endpoint.identification.algorithm": ""}
+    (listener,) = parse_tls_listeners(["CONTROLLER server"], without_verification)
     assert listener.advertised_host == ""
 
 
 def test_advertised_name_from_a_provider_is_not_replaced_by_the_bound_address():
-    values = {"listeners": "A://127.0.0.1:9094"}
-    (listener,) = listeners(["A server"], values, hidden=["advertised.listeners"])
+    properties = {"listeners": "A://127.0.0.1:9094"}
+    (listener,) = parse_tls_listeners(["A server"], properties, hidden=["advertised.listeners"])
     assert listener.advertised_host == ""
