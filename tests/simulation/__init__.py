@@ -18,8 +18,11 @@ separate from what the tool can observe, so that a test can compare the two.
   real registry
 - ``background_load``: the background activity of a busy cluster that has no fault
 - ``clients``, ``offsets``: producers, consumer groups, and the offsets that --watch-clients reads
+- ``workloads``: a random mix of applications that start and stop on their own
 - ``lock``: the tool's real lock, wrapped to record when it is held
 - ``world``: assembles the cluster, injects the faults and runs the tool
+- ``cli_world``: a world that runs real command lines, from option parsing to the resume command
+- ``busy``: ready-made rolls under background load, and how much each load may slow a roll down
 - ``min_isr``: how long partitions were under min ISR during a run
 - ``records``: the true state when a command was sent, and when the run ended
 """

@@ -16,10 +16,16 @@ from tests.support.strict import StrictAttributes
 if TYPE_CHECKING:
     from tests.simulation.world import World
 
-BLIP_S, GC_S, MOVE_S, STALL_S = (5.0, 15.0), (1.0, 4.0), (1.0, 5.0), (0.5, 3.0)
+# The minimum and maximum duration of each kind of event.
+BLIP_S = (5.0, 15.0)
+GC_S = (1.0, 4.0)
+REASSIGNMENT_S = (1.0, 5.0)
+STALL_S = (0.5, 3.0)
 NEW_TOPIC_S = 20.0  # how long a short-lived topic exists
 BUSY_PARTITIONS = 20  # per broker; they share a fetcher, so all catch up at the very end
-RECORDS_PER_S, RECORD_SIZE, BACKLOG = 1000, 1000, 700_000  # per partition
+RECORDS_PER_S = 1000  # per partition
+RECORD_SIZE = 1000  # bytes
+BACKLOG = 700_000  # how many records each partition is behind when a catch-up begins
 
 
 @dataclass(frozen=True)
@@ -31,7 +37,7 @@ class BackgroundPartition:
     out_of_sync: tuple[int, ...] = ()  # out of the ISR although their brokers are fine
     adding: tuple[int, ...] = ()
     removing: tuple[int, ...] = ()
-    lag: int = 0  # how many records the replicas in ``out`` are behind
+    lag: int = 0  # how many records the replicas in ``out_of_sync`` are behind
 
     @property
     def min_in_sync(self) -> int:
@@ -53,111 +59,134 @@ class BackgroundPartition:
 
 @lru_cache(4096)
 def _draw(seed: int, kind: str, slot: int) -> tuple[float, float, float]:
+    """Return three random numbers between 0 and 1 that depend only on the arguments."""
     random = Random(f"{seed} {kind} {slot}")
     return random.random(), random.random(), random.random()
 
 
 @lru_cache(4096)
-def _pause(seed: int, node_id: int, slot: int, every: float) -> tuple[float, float]:
-    when, length, _ = _draw(seed, f"gc {node_id}", slot)
-    began = slot * every + when * (every - GC_S[1])
-    return began, began + GC_S[0] + length * (GC_S[1] - GC_S[0])
+def _gc_pause(seed: int, node_id: int, slot: int, every_s: float) -> tuple[float, float]:
+    start_fraction, length_fraction, _ = _draw(seed, f"gc {node_id}", slot)
+    began = slot * every_s + start_fraction * (every_s - GC_S[1])
+    return began, began + GC_S[0] + length_fraction * (GC_S[1] - GC_S[0])
 
 
 class Background(StrictAttributes):
     def __init__(self, world: "World") -> None:
-        self._world, self._weather = world, world.schedule.background_load
+        self._world = world
+        self._load = world.schedule.background_load
         self._brokers = [server for server in world.servers if server.is_broker]
         self._ids = tuple(server.id for server in self._brokers)
-        self._is_calm = self._weather == type(self._weather)()
-        self._last: tuple[float, list[BackgroundPartition]] = (-1.0, [])
+        self._is_idle = self._load == type(self._load)()
+        self._cache: tuple[float, list[BackgroundPartition]] = (-1.0, [])
 
     def _events(
-        self, kind: str, every: float, lasts: tuple[float, float], at: float, spread: float = 1.0
+        self,
+        kind: str,
+        every_s: float,
+        duration_range_s: tuple[float, float],
+        at: float,
+        spread: float = 1.0,
     ) -> Iterator[tuple[int, float, float, float]]:
-        """Yield the events that began recently. There is one in each slot of ``every`` seconds.
+        """Yield the events that began recently. There is one in each slot of ``every_s`` seconds.
 
         Each event is a tuple of its slot, its start and end times, and a random number.
         """
-        for slot in (int(at // every) - 1, int(at // every)) if every else ():
-            when, length, choice = _draw(self._weather.seed, kind, slot)
-            began = (slot + when * spread) * every
+        if not every_s:
+            return
+        current_slot = int(at // every_s)
+        for slot in (current_slot - 1, current_slot):
+            start_fraction, length_fraction, choice = _draw(self._load.seed, kind, slot)
+            began = (slot + start_fraction * spread) * every_s
             if began <= at:
-                yield slot, began, began + lasts[0] + length * (lasts[1] - lasts[0]), choice
+                min_s, max_s = duration_range_s
+                yield slot, began, began + min_s + length_fraction * (max_s - min_s), choice
 
-    def _ring(self, choice: float, count: int) -> tuple[int, ...]:
-        first, size = int(choice * len(self._ids)), len(self._ids)
+    def _adjacent_brokers(self, choice: float, count: int) -> tuple[int, ...]:
+        """Return ``count`` consecutive broker ids. ``choice`` (0 to 1) selects the first."""
+        first = int(choice * len(self._ids))
+        size = len(self._ids)
         return tuple(self._ids[(first + step) % size] for step in range(min(count, size)))
 
     def pause(self, node_id: int, at: float) -> tuple[float, float] | None:
         """Return the start and end of the GC pause that a broker is in at this time, if any."""
-        every = self._weather.gc_pause_every_s
-        if not every or node_id > len(self._ids):
+        every_s = self._load.gc_pause_every_s
+        if not every_s or node_id > len(self._ids):
             return None
-        began, end = _pause(self._weather.seed, node_id, int(at // every), every)
-        return (began, end) if began <= at < end else None
+        began, ends_at = _gc_pause(self._load.seed, node_id, int(at // every_s), every_s)
+        return (began, ends_at) if began <= at < ends_at else None
 
     def stall_tool(self) -> None:
         """Suspend the tool's process now and then, as on an overloaded jump host."""
-        clock, every = self._world.clock, self._weather.tool_stall_every_s
-        if every and not self._world.faults_disabled:
-            when, length, _ = _draw(self._weather.seed, "stall", int(clock.time))
-            seconds = STALL_S[0] + length * (STALL_S[1] - STALL_S[0])
-            clock.call_later(seconds + 2 * when * every, self.stall_tool)
+        clock = self._world.clock
+        every_s = self._load.tool_stall_every_s
+        if every_s and not self._world.faults_disabled:
+            start_fraction, length_fraction, _ = _draw(self._load.seed, "stall", int(clock.time))
+            seconds = STALL_S[0] + length_fraction * (STALL_S[1] - STALL_S[0])
+            clock.call_later(seconds + 2 * start_fraction * every_s, self.stall_tool)
             if self._world.checks:
                 clock.suspend_tool(seconds)
 
     def at(self, moment: float) -> list[BackgroundPartition]:
-        if self._is_calm:
+        if self._is_idle:
             return []
-        if self._last[0] != moment:
-            # on a real cluster, each broker shares partitions with every other
+        if self._cache[0] != moment:
+            # On a real cluster, each broker shares partitions with every other.
             everywhere = BackgroundPartition("everywhere", self._ids)
-            others = (*self._blips(moment), *self._moves(moment), *self._catch_ups(moment))
-            self._last = moment, [everywhere, *others, *self._new_topics(moment)]
-        return self._last[1]
+            others = (*self._blips(moment), *self._reassignments(moment), *self._catch_ups(moment))
+            self._cache = moment, [everywhere, *others, *self._new_topics(moment)]
+        return self._cache[1]
 
     def _blips(self, at: float) -> Iterator[BackgroundPartition]:
-        weather = self._weather
-        if weather.same_partition:
-            assigned = self._ring(_draw(weather.seed, "hot", 0)[0], 3)
-            events = self._events("blip", weather.isr_blip_every_s, BLIP_S, at, spread=0.2)
-            is_out = any(at < end for _, _, end, _ in events)
-            yield BackgroundPartition("hot", assigned, assigned[-1:] if is_out else ())
+        load = self._load
+        if load.same_partition:
+            assigned = self._adjacent_brokers(_draw(load.seed, "hot", 0)[0], count=3)
+            events = self._events("blip", load.isr_blip_every_s, BLIP_S, at, spread=0.2)
+            is_out_of_sync = any(at < ends_at for _, _, ends_at, _ in events)
+            yield BackgroundPartition("hot", assigned, assigned[-1:] if is_out_of_sync else ())
             return
-        for slot, _, end, choice in self._events("blip", weather.isr_blip_every_s, BLIP_S, at):
-            assigned = self._ring(choice, 3)
-            yield BackgroundPartition(f"blip{slot}", assigned, assigned[-1:] if at < end else ())
+        for slot, _, ends_at, choice in self._events("blip", load.isr_blip_every_s, BLIP_S, at):
+            assigned = self._adjacent_brokers(choice, count=3)
+            yield BackgroundPartition(
+                f"blip{slot}", assigned, assigned[-1:] if at < ends_at else ()
+            )
 
-    def _moves(self, at: float) -> Iterator[BackgroundPartition]:
-        every = self._weather.reassignment_every_s if len(self._ids) > 3 else 0.0
-        for slot, _, end, choice in self._events("move", every, MOVE_S, at):
-            *staying, old, new = assigned = self._ring(choice, 4)
-            if at < end:
-                yield BackgroundPartition(f"move{slot}", assigned, (new,), (new,), (old,))
+    def _reassignments(self, at: float) -> Iterator[BackgroundPartition]:
+        every_s = self._load.reassignment_every_s if len(self._ids) > 3 else 0.0
+        for slot, _, ends_at, choice in self._events("move", every_s, REASSIGNMENT_S, at):
+            *staying, removed, added = assigned = self._adjacent_brokers(choice, count=4)
+            if at < ends_at:
+                yield BackgroundPartition(
+                    f"move{slot}",
+                    assigned,
+                    out_of_sync=(added,),
+                    adding=(added,),
+                    removing=(removed,),
+                )
             else:
-                yield BackgroundPartition(f"move{slot}", (*staying, new))
+                yield BackgroundPartition(f"move{slot}", (*staying, added))
 
     def _new_topics(self, at: float) -> Iterator[BackgroundPartition]:
-        lasts = (NEW_TOPIC_S, NEW_TOPIC_S)
-        for slot, _, end, choice in self._events(
-            "topic", self._weather.new_topic_every_s, lasts, at
-        ):
-            if at < end:
-                yield BackgroundPartition(f"new{slot}", self._ring(choice, 3))
+        duration_range_s = (NEW_TOPIC_S, NEW_TOPIC_S)
+        events = self._events("topic", self._load.new_topic_every_s, duration_range_s, at)
+        for slot, _, ends_at, choice in events:
+            if at < ends_at:
+                yield BackgroundPartition(f"new{slot}", self._adjacent_brokers(choice, count=3))
 
     def _catch_ups(self, at: float) -> Iterator[BackgroundPartition]:
-        weather = self._weather
-        for place, broker in enumerate(self._brokers if weather.catch_up_s else ()):
-            joined = [life.registered_at for life in broker.jvms[1:] if life.registered_at]
-            since = max((moment for moment in joined if moment <= at), default=None)
-            if since is None and place == 0 and weather.behind_at_first:
+        load = self._load
+        if not load.catch_up_s:
+            return
+        for index, broker in enumerate(self._brokers):
+            registration_times = [jvm.registered_at for jvm in broker.jvms[1:] if jvm.registered_at]
+            since = max((moment for moment in registration_times if moment <= at), default=None)
+            if since is None and index == 0 and load.behind_at_first:
                 since = self._world.created
-            if since is None or at >= since + weather.catch_up_s or place >= weather.big_brokers:
+            if since is None or at >= since + load.catch_up_s or index >= load.big_brokers:
                 continue
-            assigned = self._ring((place + 0.5) / len(self._ids), 3)[::-1]
-            lag = round(BACKLOG * (1 - (at - since) / weather.catch_up_s))
+            assigned = self._adjacent_brokers((index + 0.5) / len(self._ids), count=3)[::-1]
+            lag = round(BACKLOG * (1 - (at - since) / load.catch_up_s))
             for number in range(BUSY_PARTITIONS):
                 yield BackgroundPartition(
-                    f"busy{broker.id}.{number}", assigned, (broker.id,), lag=lag
+                    f"busy{broker.id}.{number}", assigned, out_of_sync=(broker.id,), lag=lag
                 )

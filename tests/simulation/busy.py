@@ -46,10 +46,8 @@ class Condition:
     @property
     def is_random(self) -> bool:
         """Whether the seed makes a difference."""
-        weather = self.load
-        return bool(
-            weather.isr_blip_every_s or weather.gc_pause_every_s or weather.reassignment_every_s
-        )
+        load = self.load
+        return bool(load.isr_blip_every_s or load.gc_pause_every_s or load.reassignment_every_s)
 
 
 BLIPS = BackgroundLoad(isr_blip_every_s=60.0)
@@ -59,21 +57,26 @@ MOVES = BackgroundLoad(
 )
 MIX = replace(MOVES, isr_blip_every_s=60.0, gc_pause_every_s=300.0, tool_stall_every_s=600.0)
 CONDITIONS = (
-    Condition("GC pauses", BackgroundLoad(gc_pause_every_s=60.0), 1.15),
-    Condition("reassignments and topic churn", MOVES, 1.15),
-    Condition("350 ms round trips", BackgroundLoad(round_trip_s=0.35), 1.15),
-    Condition("a 20-minute catch-up", BackgroundLoad(catch_up_s=1200.0), 1.15),
-    Condition("--isr-grace 60s: blips", BLIPS, 1.25, 60.0),
-    Condition("--isr-grace 60s: one flapping partition", FLAPPING, 1.25, 60.0),
+    Condition("GC pauses", BackgroundLoad(gc_pause_every_s=60.0), limit=1.15),
+    Condition("reassignments and topic churn", MOVES, limit=1.15),
+    Condition("350 ms round trips", BackgroundLoad(round_trip_s=0.35), limit=1.15),
+    Condition("a 20-minute catch-up", BackgroundLoad(catch_up_s=1200.0), limit=1.15),
+    Condition("--isr-grace 60s: blips", BLIPS, limit=1.25, isr_grace=60.0),
+    Condition("--isr-grace 60s: one flapping partition", FLAPPING, limit=1.25, isr_grace=60.0),
     Condition(
-        "--isr-grace 60s: blips, 200 ms round trips", replace(BLIPS, round_trip_s=0.2), 1.25, 60.0
+        "--isr-grace 60s: blips, 200 ms round trips",
+        replace(BLIPS, round_trip_s=0.2),
+        limit=1.25,
+        isr_grace=60.0,
     ),
-    Condition("--isr-grace 60s: the mix", MIX, 1.25, 60.0),
+    Condition("--isr-grace 60s: the mix", MIX, limit=1.25, isr_grace=60.0),
 )
 
 
-def roll(name: str, brokers: int, weather: BackgroundLoad, **more: Any) -> tuple[World, RunResult]:
+def roll(
+    name: str, brokers: int, weather: BackgroundLoad, **overrides: Any
+) -> tuple[World, RunResult]:
     world = World(
-        replace(WORLDS[name], brokers=(BROKER,) * brokers, background_load=weather, **more)
+        replace(WORLDS[name], brokers=(BROKER,) * brokers, background_load=weather, **overrides)
     )
     return world, world.run()

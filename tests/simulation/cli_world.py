@@ -57,8 +57,11 @@ class SimulatedHostFactory(HostFactory):
 
     def shells(self, brokers: Mapping[int, Broker], _to: object) -> dict[int, Any]:
         assert self.world is not None
-        known = [node for node in brokers.values() if node.host]
-        return {node.id: self.world.ssh_host_for(self.world.servers[node.id - 1]) for node in known}
+        nodes_with_host = [node for node in brokers.values() if node.host]
+        return {
+            node.id: self.world.ssh_host_for(self.world.servers[node.id - 1])
+            for node in nodes_with_host
+        }
 
 
 class CliWorld(World):
@@ -78,23 +81,23 @@ class CliWorld(World):
         self.registry = PreLockedRegistry(self)
         self.command_started_at = self.clock.now()
 
-    def run_cli(self, *words: str) -> RunResult:
-        self.arguments = words
+    def run_cli(self, *arguments: str) -> RunResult:
+        self.arguments = arguments
         return self.run()
 
     def run_resume_command(self) -> RunResult:
         """Run the resume command that the last run printed."""
         line = next(line for line in reversed(self.console.lines) if BASE_ARGUMENTS[0] in line)
-        words = shlex.split(line)
-        words = words[words.index(BASE_ARGUMENTS[0]) + len(BASE_ARGUMENTS) :]
+        arguments = shlex.split(line)
+        arguments = arguments[arguments.index(BASE_ARGUMENTS[0]) + len(BASE_ARGUMENTS) :]
         # The printed timestamp is wall-clock time, so replace it with the elapsed simulated time.
-        passed_s = self.clock.now() - self.command_started_at
-        words[words.index("--started-before") + 1] = f"{passed_s:.0f}s"
-        return self.run_cli(*words)
+        elapsed_s = self.clock.now() - self.command_started_at
+        arguments[arguments.index("--started-before") + 1] = f"{elapsed_s:.0f}s"
+        return self.run_cli(*arguments)
 
     def restart_by_hand(self, *ids: int) -> None:
         """Restart these brokers outside the tool, running or not, and wait until they are back."""
-        servers = [self.servers[one - 1] for one in ids]
+        servers = [self.servers[broker_id - 1] for broker_id in ids]
         for server in servers:
             server.terminate()
         self.clock.sleep(60)
@@ -104,22 +107,24 @@ class CliWorld(World):
 
     def predicted_batches(self) -> list[list[int]]:
         (line,) = (line for line in self.console.lines if "Expected batches: " in line)
-        shown = line.partition("Expected batches: ")[2]
-        return [[int(one) for one in batch.split(",")] for batch in shown.split("|")]
+        batches_text = line.partition("Expected batches: ")[2]
+        return [
+            [int(broker_id) for broker_id in batch.split(",")] for batch in batches_text.split("|")
+        ]
 
     def stopped_batches(self) -> list[list[int]]:
         """Return the brokers that were stopped by the last command, batch by batch."""
         batches: dict[int, list[int]] = {}
-        for sent in self.stops:
-            if sent.at >= self.command_started_at:
-                batches.setdefault(sent.batch, []).append(sent.server.id)
+        for stop in self.stops:
+            if stop.at >= self.command_started_at:
+                batches.setdefault(stop.batch, []).append(stop.server.id)
         return list(batches.values())
 
     def make_roll(self) -> Roll:
-        self.faults_disabled, self.command_started_at = False, self.clock.now()
-        self.checks.append(
-            (self.command_started_at, self.command_started_at)
-        )  # the preflight also checks the cluster
+        self.faults_disabled = False
+        self.command_started_at = self.clock.now()
+        # The preflight also checks the cluster.
+        self.checks.append((self.command_started_at, self.command_started_at))
         self.console = CapturedOutput()
         self.report = Report(self.console, clock=self.clock)
         self.report.file = self.report_file  # type: ignore[assignment]
@@ -135,11 +140,11 @@ class CliWorld(World):
             roll.ask = self._ask
         choose = roll.choose_batch
 
-        def noted(left: Sequence[Broker]) -> Sequence[Broker]:
-            self.batches.append(choose(left))
+        def choose_and_record(remaining: Sequence[Broker]) -> Sequence[Broker]:
+            self.batches.append(choose(remaining))
             return self.batches[-1]
 
-        roll.choose_batch = noted
+        roll.choose_batch = choose_and_record
         preflight(roll, controller, setup.hosts.commands_of)
         return roll
 

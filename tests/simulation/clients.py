@@ -80,20 +80,22 @@ class StickyProducer(StrictAttributes):
         self._random = random
         self._buffers = [Buffer(log) for log in logs]
         self._current = random.choice(self._buffers)
-        self._room = random.randint(1, RECORDS_PER_BATCH)
+        self._room_in_batch = random.randint(1, RECORDS_PER_BATCH)
 
     def work(self, _second: int) -> None:
         for buffer in self._buffers:
             buffer.send(1 if buffer is self._current else 0)
-        self._room -= 1
-        if not self._room:
+        self._room_in_batch -= 1
+        if not self._room_in_batch:
             self._current = self._random.choice(self._buffers)
-            self._room = RECORDS_PER_BATCH
+            self._room_in_batch = RECORDS_PER_BATCH
 
 
 class TransactionalProducer(StrictAttributes):
-    """Writes to all partitions in each transaction, so one unreachable leader blocks it. Brokers
-    write the commit and abort markers themselves, also where clients are locked out."""
+    """Writes to all partitions in each transaction, so one unreachable leader blocks it.
+
+    Brokers write the commit and abort markers themselves, even if they lock clients out.
+    """
 
     def __init__(self, logs: Sequence[Log], second: int) -> None:
         self._logs = logs
@@ -150,7 +152,7 @@ class Clients(StrictAttributes):
 
         size = len(self._brokers)
         sizes = {"orders": 2 * size, "clicks": size, "audit": 6, "payments": 3, OFFSETS_TOPIC: 50}
-        self.topics = {name: self._create(name, count) for name, count in sizes.items()}
+        self.topics = {name: self._create_logs(name, count) for name, count in sizes.items()}
         self.logs = {log.id: log for logs in self.topics.values() for log in logs}
         self._producers = (
             KeyedProducer(self.topics["orders"], random),
@@ -169,7 +171,7 @@ class Clients(StrictAttributes):
         }
 
     def add_topic(self, name: str, partitions: int) -> list[Log]:
-        logs = self.topics[name] = self._create(name, partitions)
+        logs = self.topics[name] = self._create_logs(name, partitions)
         self.logs.update({log.id: log for log in logs})
         return logs
 
@@ -180,13 +182,13 @@ class Clients(StrictAttributes):
         group = self.groups[name] = self._subscribe(name, topic, commit_s)
         return group
 
-    def _create(self, topic: str, partitions: int) -> list[Log]:
+    def _create_logs(self, topic: str, partitions: int) -> list[Log]:
         ids = [broker.id for broker in self._brokers]
         first = self._random.randrange(len(ids))
         logs = []
         for number in range(partitions):
-            places = range(first + number, first + number + min(REPLICAS, len(ids)))
-            replicas = tuple(ids[place % len(ids)] for place in places)
+            indexes = range(first + number, first + number + min(REPLICAS, len(ids)))
+            replicas = tuple(ids[index % len(ids)] for index in indexes)
             logs.append(Log(PartitionId(topic, number), replicas, leader=replicas[0]))
         return logs
 
@@ -208,8 +210,10 @@ class Clients(StrictAttributes):
                 client.work(self._second)
 
     def follow(self) -> None:
-        """React to a change of the brokers: leadership moves away from those that have left, and
-        every group rebalances when one comes back."""
+        """React to a change in the state of the brokers.
+
+        Leadership moves away from brokers that have left. Every group rebalances when one returns.
+        """
         self.catch_up()
         members = {broker.id for broker in self._brokers if broker.czxid is not None}
         if members - self._members:
@@ -226,7 +230,7 @@ class Clients(StrictAttributes):
         }
         for log in self.logs.values():
             if log.leader not in members:
-                self._move(log, next(iter(self._isr(log)), None))
+                self._change_leader(log, next(iter(self._isr(log)), None))
 
     def led_by_others(self, preferred: Collection[int]) -> tuple[Partition, ...]:
         """Return the partitions that these brokers should lead, but others do."""
@@ -245,12 +249,12 @@ class Clients(StrictAttributes):
     def _elect_preferred(self, logs: Iterable[Log]) -> None:
         for log in logs:
             if log.replicas[0] in self._in_sync:
-                self._move(log, log.replicas[0])
+                self._change_leader(log, log.replicas[0])
 
     def _isr(self, log: Log) -> tuple[int, ...]:
         return tuple(replica for replica in log.replicas if replica in self._in_sync)
 
-    def _move(self, log: Log, leader: int | None) -> None:
+    def _change_leader(self, log: Log, leader: int | None) -> None:
         if leader == log.leader:
             return
         log.leader = leader

@@ -19,7 +19,7 @@ from tests.support.strict import StrictAttributes
 REQUEST_TIMEOUT_S = 10.0  # the timeout of a request to an unresponsive ZooKeeper or JVM
 SIMULATION_TIMEOUT_S = 200_000.0
 FOREVER = 1e9
-SHORT_S = 0.001  # a shorter time may be lost to rounding
+MIN_DELAY_S = 0.001  # a shorter time may be lost to rounding
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
@@ -58,13 +58,15 @@ class SimulatedLock:
             if self._clock.now() >= until:
                 return False
             self._clock.wait([self._freed], until - self._clock.now())
-        self._owner, self._depth = getcurrent(), self._depth + 1
+        self._owner = getcurrent()
+        self._depth = self._depth + 1
         return True
 
     def release(self) -> None:
         self._depth -= 1
         if not self._depth:
-            freed, self._freed = self._freed, Future()
+            freed = self._freed
+            self._freed = Future()
             freed.set_result(None)
 
     def __enter__(self) -> None:
@@ -72,6 +74,13 @@ class SimulatedLock:
 
     def __exit__(self, *_error: object) -> None:
         self.release()
+
+
+def _completions_needed(pending: int, total: int, return_when: str) -> int:
+    """Return how many more futures must complete before `WorldClock.wait` returns."""
+    if return_when == ALL_COMPLETED:
+        return pending
+    return 1 if pending and pending == total else 0
 
 
 class WorldClock(StrictAttributes, Threads):
@@ -82,8 +91,8 @@ class WorldClock(StrictAttributes, Threads):
         self.time = 1000.0
         self.is_killed = False  # the tool was killed, so its calls to this clock raise `Killed`
         self.suspended_until = 0.0  # all of the tool's threads are suspended until then
-        self._planned: list[tuple[float, int, Callable[[], None]]] = []
-        self._count = 0
+        self._events: list[tuple[float, int, Callable[[], None]]] = []
+        self._count = 0  # numbers the events, so that simultaneous ones run in order
         self._threads: set[greenlet] = set()
 
     def now(self) -> float:
@@ -99,27 +108,27 @@ class WorldClock(StrictAttributes, Threads):
             self.call_later(max(seconds, 0), partial(self._resume, thread))
             self._pause(thread)
         else:
-            self._pass_until(self.time + max(seconds, 0), lambda: False)
+            self._run_events_until(self.time + max(seconds, 0), lambda: False)
 
     def call_later(self, seconds: float, event: Callable[[], None]) -> None:
         self._count += 1
-        heappush(self._planned, (self.time + seconds, self._count, event))
+        heappush(self._events, (self.time + seconds, self._count, event))
 
     def suspend_tool(self, seconds: float) -> None:
         """Suspend the whole tool while time passes, as if its machine were asleep."""
         self.suspended_until = max(self.suspended_until, self.time + seconds)
         self.sleep(seconds)
 
-    def _pass_until(self, until: float, is_enough: Callable[[], bool]) -> None:
-        """Run the scheduled events up to ``until``, or until ``is_enough`` returns true.
+    def _run_events_until(self, until: float, is_done: Callable[[], bool]) -> None:
+        """Run the scheduled events up to ``until``, or until ``is_done`` returns true.
 
         Only the tool's main thread calls this.
         """
-        while not is_enough():
-            if not self._planned or self._planned[0][0] > until:
+        while not is_done():
+            if not self._events or self._events[0][0] > until:
                 self.time = max(until, self.time)
                 break
-            at, _, event = heappop(self._planned)
+            at, _, event = heappop(self._events)
             self.time = max(at, self.time)
             event()
         if self.time > SIMULATION_TIMEOUT_S:
@@ -131,16 +140,16 @@ class WorldClock(StrictAttributes, Threads):
         return SimulatedLock(self)
 
     def start_thread(self, call: Callable[[], V]) -> "Future[V]":
-        if why := self.no_threads():
-            raise RuntimeError(why)
-        ending: SimulatedFuture[V] = SimulatedFuture()
-        ending.clock = self
+        if reason := self.no_threads():
+            raise RuntimeError(reason)
+        future: SimulatedFuture[V] = SimulatedFuture()
+        future.clock = self
 
         def work() -> None:
             try:
-                ending.set_result(call())
+                future.set_result(call())
             except BaseException as error:
-                ending.set_exception(error)
+                future.set_exception(error)
             finally:
                 self._threads.discard(thread)
 
@@ -149,7 +158,7 @@ class WorldClock(StrictAttributes, Threads):
             thread.parent = thread.parent.parent
         self._threads.add(thread)
         self.call_later(0, partial(self._resume, thread))
-        return ending
+        return future
 
     def wait(
         self,
@@ -161,13 +170,9 @@ class WorldClock(StrictAttributes, Threads):
             raise Killed
         futures = set(futures)
         pending = [future for future in futures if not future.done()]
-        needed = (
-            len(pending) if return_when == ALL_COMPLETED else int(0 < len(pending) == len(futures))
-        )
-        thread, until = (
-            getcurrent(),
-            self.time + (SIMULATION_TIMEOUT_S if limit is None else max(limit, 0.0)),
-        )
+        needed = _completions_needed(len(pending), len(futures), return_when)
+        thread = getcurrent()
+        until = self.time + (SIMULATION_TIMEOUT_S if limit is None else max(limit, 0.0))
         is_paused = bool(needed) and thread in self._threads
 
         def wake() -> None:
@@ -176,16 +181,17 @@ class WorldClock(StrictAttributes, Threads):
                 is_paused = False
                 self._resume(thread)
 
-        def count(_future: "Future[V]") -> None:
+        def on_future_done(_future: "Future[V]") -> None:
             nonlocal needed
             needed -= 1
             if not needed and is_paused:
                 self.call_later(0, wake)
 
-        for future in pending if needed else ():
-            future.add_done_callback(count)
+        if needed:
+            for future in pending:
+                future.add_done_callback(on_future_done)
         if thread not in self._threads:
-            self._pass_until(until, lambda: needed <= 0)
+            self._run_events_until(until, lambda: needed <= 0)
         elif is_paused:
             self.call_later(until - self.time, wake)
             self._pause(thread)
@@ -194,9 +200,9 @@ class WorldClock(StrictAttributes, Threads):
 
     def _resume(self, thread: greenlet) -> None:
         """Run a thread until it pauses or exits. If the tool is suspended, run it afterwards."""
-        left = self.suspended_until - self.time
-        if left > SHORT_S:
-            self.call_later(left, partial(self._resume, thread))
+        remaining_s = self.suspended_until - self.time
+        if remaining_s > MIN_DELAY_S:
+            self.call_later(remaining_s, partial(self._resume, thread))
         elif thread in self._threads:
             thread.switch()
 
@@ -206,43 +212,45 @@ class WorldClock(StrictAttributes, Threads):
 
     def end_threads(self, threads: Collection[greenlet] | None = None) -> None:
         """Kill these threads, or all threads, wherever they are paused."""
-        before, self.is_killed = self.is_killed, True
+        was_killed = self.is_killed
+        self.is_killed = True
         for thread in list(self._threads if threads is None else threads):
             if thread in self._threads and thread:
                 thread.parent = getcurrent()  # control returns here when the thread exits
                 thread.throw(Killed)
             self._threads.discard(thread)
-        self.is_killed = before
+        self.is_killed = was_killed
 
     def concurrently(self, works: Mapping[K, Callable[[], V]]) -> dict[K, Callable[[], V]]:
-        if why := self.no_threads():
-            raise RuntimeError(why)
-        before = set(self._threads)
-        endings = {key: self.start_thread(work) for key, work in works.items()}
-        ours = self._threads - before
+        if reason := self.no_threads():
+            raise RuntimeError(reason)
+        existing_threads = set(self._threads)
+        futures = {key: self.start_thread(work) for key, work in works.items()}
+        new_threads = self._threads - existing_threads
         try:
-            self.wait(endings.values())
+            self.wait(futures.values())
         except BaseException:
-            self.end_threads(ours)
+            self.end_threads(new_threads)
             raise
-        return {key: ending.result for key, ending in endings.items()}
+        return {key: future.result for key, future in futures.items()}
 
     @contextmanager
     def repeating(
         self, every: float, call: Callable[[float], None], is_needed: bool = False
     ) -> Iterator[None]:
-        began, before = self.time, set(self._threads)
+        began = self.time
+        existing_threads = set(self._threads)
 
         def work() -> None:
             while True:
                 self.sleep(every)
                 call(self.now() - began)
 
-        ours: Any = ()
+        new_threads: Any = ()
         if is_needed or not self.no_threads():
             self.start_thread(work)
-            ours = self._threads - before
+            new_threads = self._threads - existing_threads
         try:
             yield
         finally:
-            self.end_threads(ours)
+            self.end_threads(new_threads)

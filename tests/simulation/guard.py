@@ -1,4 +1,4 @@
-"""A model of `guard.sh` that runs on the simulated clock."""
+"""A model of `guard.sh` that runs on the simulated clock, and uses the script's names."""
 
 from typing import TYPE_CHECKING, Any
 
@@ -8,8 +8,17 @@ if TYPE_CHECKING:
     from tests.simulation.machine import Machine
     from tests.simulation.servers import Server, SimulatedJvm
 
-SILENT_S, LOOK_S = 120.0, 3.0  # as in guard.sh
-STARTS, ENOUGH_LOOKS, ALSO_OTHERS, QUIET, LONGEST = 36, 40, 110, 40, 1200
+# guard.sh explains these constants.
+SILENT_S = 120.0
+POLL_S = 3.0
+CHECKS_AFTER_SILENCE = 5
+CHECKS_AFTER_TASK = 40
+MAX_COMMAND_CHECKS = 1200
+CHECKS_UNTIL_STABLE = 40
+CHECKS_UNTIL_STABLE_ON_SHARED_HOST = 110
+BACKOFF_CHECKS = 5
+START_OTHERS_EVERY = 5
+MAX_STARTS = 36
 
 
 class GuardScript(StrictAttributes):
@@ -18,119 +27,175 @@ class GuardScript(StrictAttributes):
     def __init__(
         self, clock: Any, machine: "Machine", server: "Server", session: Any, script: str
     ) -> None:
-        self._clock, self._machine, self._server, self._session = clock, machine, server, session
+        self._clock = clock
+        self._machine = machine
+        self._server = server
+        self._session = session
         self._start_all = script.partition("start_all() {")[2].partition("\n}")[0]
         session.guard = self
         machine.guards[server].append(self)
         self._printed = ["resting"]
-        self._watched: SimulatedJvm | None = None
+        self._old_jvm: SimulatedJvm | None = None
         self.was_watching = False
-        self._patience = self._task_limit = 0.0
-        self._heard = 0  # the number of lines received
-        self.is_acting = self.has_ended = False
-        self._looks = self._lives = self._starts = 0
-        self._next = self._first = 5
-        self.line = ""
-        self._nodes = 0  # how many nodes ran on the machine when the guard was armed
+        self._checks_left_for_old_process = 0.0
+        self._task_limit_s = 0.0
+        self._lines_received = 0
+        self.is_acting = False
+        self.has_ended = False
+        self._checks = 0  # the number of checks since the run went silent
+        self._checks_up = 0  # for how many checks a new process has been running
+        self._starts = 0
+        self._next_start_check = CHECKS_AFTER_SILENCE
+        self._earliest_check_for_others = CHECKS_AFTER_SILENCE
+        self.line = ""  # the last instruction
+        self._initial_node_count = 0  # how many nodes ran on the machine when the guard was armed
 
     # The tool's side of the connection
 
     def say(self, line: str) -> None:
         if self._session.is_broken or self.is_acting or self.has_ended:
             return
-        self._heard += 1
-        word, *values = line.split()
-        if word == "rest" or (word == "task" and line != self.line):
+        self._lines_received += 1
+        mode, *arguments = line.split()
+        if mode == "rest" or (mode == "task" and line != self.line):
             self._printed.append("resting")
         self.line = line
-        if word == "rest":
-            self._watched = None
+        if mode == "rest":
+            self._old_jvm = None
             return
-        if self._watched is None:
-            self._end_others()
-            self._watched, self.was_watching = self._server.jvm, True
-            self._nodes = self._count_nodes()
-        self._patience = float(values[1]) / LOOK_S
-        self._task_limit = float(values[-1])
-        heard = self._heard
-        self._clock.call_later(SILENT_S, lambda: self._notice_silence(heard))
+        if self._old_jvm is None:
+            self._kill_older_guards()
+            self._old_jvm = self._server.jvm
+            self.was_watching = True
+            self._initial_node_count = self._count_nodes()
+        stop_delay_s = float(arguments[1])
+        self._checks_left_for_old_process = stop_delay_s / POLL_S
+        self._task_limit_s = float(arguments[-1])
+        lines_received = self._lines_received
+        self._clock.call_later(SILENT_S, lambda: self._act_if_silent(lines_received))
 
     def prints(self, answer: str, limit: float) -> bool:
         if self._session.is_broken or answer not in self._printed:
             self._clock.sleep(0.0 if self._session.is_broken else limit)
-        is_heard = not self._session.is_broken and answer in self._printed
+        was_received = not self._session.is_broken and answer in self._printed
         self._printed = []
-        return is_heard
+        return was_received
 
     def close(self) -> None:
         self._session.close()
 
-    # The script's behaviour
+    # First phase: follow the run until it goes silent
 
-    def _end_others(self) -> None:
+    def _kill_older_guards(self) -> None:
         for other in self._machine.guards[self._server]:
-            other.has_ended = other.has_ended or other is not self
+            if other is not self:
+                other.has_ended = True
 
-    def _notice_silence(self, heard: int) -> None:
-        if self._heard == heard and self._watched is not None:
-            self._act()
+    def _act_if_silent(self, lines_received: int) -> None:
+        if self._lines_received == lines_received and self._old_jvm is not None:
+            self._bring_node_back()
 
     def lose(self) -> None:
         """Handle EOF on stdin, which means that the connection is gone."""
-        if self._watched is not None:
-            self._act()
+        if self._old_jvm is not None:
+            self._bring_node_back()
         else:
             self.has_ended = True
 
-    def _act(self) -> None:
-        if not (self.is_acting or self.has_ended):
-            self.is_acting = True
-            self._printed.append("acting")
-            if self.line.startswith("task"):
-                self._next = QUIET
-            self._first = self._next
-            self._clock.call_later(LOOK_S, self._look)
+    # Second phase: start the node, and stay until it keeps running
+
+    def _bring_node_back(self) -> None:
+        if self.is_acting or self.has_ended:
+            return
+        self.is_acting = True
+        self._printed.append("acting")
+        if self.line.startswith("task"):
+            self._start_nothing_before(CHECKS_AFTER_TASK)
+        self._clock.call_later(POLL_S, self._check)
+
+    def _start_nothing_before(self, check: int) -> None:
+        self._next_start_check = check
+        self._earliest_check_for_others = check
 
     def _count_nodes(self) -> int:
-        return sum(one.alive and one.behaviour.is_process_visible for one in self._machine.servers)
+        return sum(
+            node.alive and node.behaviour.is_process_visible for node in self._machine.servers
+        )
 
     def _is_stopping(self, server: "Server") -> bool:
         return server.alive and server.jvm.is_stop_requested and server.behaviour.names_threads
 
-    def _start_others(self) -> None:
-        for other in self._machine.servers:
-            if other is not self._server and f" kafka{other.id} " in self._start_all:
-                self._machine.take_start(other, self._machine.next_start(other))
+    def _is_any_node_stopping(self) -> bool:
+        return any(self._is_stopping(node) for node in self._machine.servers)
 
-    def _look(self) -> None:
+    def _command_may_kill(self) -> bool:
+        is_within_limit = self._checks < MAX_COMMAND_CHECKS
+        return is_within_limit and self._machine.runs(self._server, "stop", "start")
+
+    def _is_task_running(self) -> bool:
+        return (
+            self.line.startswith("task")
+            and self._checks < self._task_limit_s / POLL_S
+            and self._machine.runs(self._server, "task")
+        )
+
+    def _check(self) -> None:
+        """Run one iteration of the loop in `bring_node_back`, and schedule the next."""
         if self.has_ended:
             return
-        self._looks += 1
-        server = self._server
-        is_seen = server.behaviour.is_process_visible and server.alive
-        missing = self._nodes - self._count_nodes() - (not is_seen)
-        is_quiet = not any(self._is_stopping(node) for node in self._machine.servers)
-        may_act = self._looks < LONGEST and self._machine.runs(server, "stop", "start")
-        is_left_to_task = self.line.startswith("task") and self._looks < self._task_limit / LOOK_S
-        if is_left_to_task and self._machine.runs(server, "task"):
-            self._next = self._first = self._looks + QUIET
-            self._clock.call_later(LOOK_S, self._look)
+        self._checks += 1
+        if self._is_task_running():
+            self._start_nothing_before(self._checks + CHECKS_AFTER_TASK)
+        else:
+            self._check_node()
+        self._clock.call_later(POLL_S, self._check)
+
+    def _check_node(self) -> None:
+        sees_process = self._server.behaviour.is_process_visible and self._server.alive
+        self._start_missing_neighbours(sees_process)
+        if sees_process and self._server.jvm is self._old_jvm:
+            self._wait_for_old_process()
+        elif sees_process:
+            self._wait_until_stable()
+        elif self._checks >= self._next_start_check:
+            self._send_start()
+
+    def _start_missing_neighbours(self, sees_own_process: bool) -> None:
+        missing = self._initial_node_count - self._count_nodes()
+        if not sees_own_process:
+            missing -= 1
+        is_due = (
+            self._checks >= self._earliest_check_for_others
+            and self._checks % START_OTHERS_EVERY == 0
+        )
+        if missing <= 0 or not is_due or self._is_any_node_stopping():
             return
-        if missing > 0 and self._looks >= self._first and self._looks % 5 == 0 and is_quiet:
-            self._start_others()
-        if is_seen and server.jvm is self._watched:
-            is_stopping = server.jvm.is_stop_requested and server.behaviour.names_threads
-            self._patience -= not (is_stopping or may_act)
-            self.has_ended = self._patience <= 0
-        elif is_seen:
-            if is_quiet and not may_act:
-                self._lives += 1
-                self.has_ended = self._lives >= (ENOUGH_LOOKS if self._nodes <= 1 else ALSO_OTHERS)
-        elif self._looks >= self._next:
-            self._starts += 1
-            self._lives = 0
-            self.has_ended = self._starts > STARTS
-            self._next = self._looks + 5 * (self._starts + 1)
-            if not self.has_ended:
-                self._machine.take_start(server, self._machine.next_start(server))
-        self._clock.call_later(LOOK_S, self._look)
+        for node in self._machine.servers:
+            if node is not self._server and f" kafka{node.id} " in self._start_all:
+                self._start_node(node)
+
+    def _wait_for_old_process(self) -> None:
+        if not self._is_stopping(self._server) and not self._command_may_kill():
+            self._checks_left_for_old_process -= 1
+        self.has_ended = self._checks_left_for_old_process <= 0
+
+    def _wait_until_stable(self) -> None:
+        if self._is_any_node_stopping() or self._command_may_kill():
+            return
+        self._checks_up += 1
+        checks_until_stable = CHECKS_UNTIL_STABLE
+        if self._initial_node_count > 1:
+            checks_until_stable = CHECKS_UNTIL_STABLE_ON_SHARED_HOST
+        self.has_ended = self._checks_up >= checks_until_stable
+
+    def _send_start(self) -> None:
+        self._starts += 1
+        self._checks_up = 0
+        if self._starts > MAX_STARTS:
+            self.has_ended = True
+            return
+        self._next_start_check = self._checks + BACKOFF_CHECKS * (self._starts + 1)
+        self._start_node(self._server)
+
+    def _start_node(self, server: "Server") -> None:
+        self._machine.take_start(server, self._machine.next_start(server))

@@ -37,13 +37,14 @@ if TYPE_CHECKING:
     from tests.simulation.world import World
 
 BROKER_PORT_BASE = 9000  # a broker's port is this plus its id
-ANSWER_S = 0.02  # the time for a request to arrive, including authentication
-PING_TRIPS, LOGIN_TRIPS = 3, 6  # TCP, TLS and ApiVersions; then SaslHandshake, and two for SCRAM
+REQUEST_LATENCY_S = 0.02  # the time for a request to arrive, including authentication
+PING_TRIPS = 3  # the round trips for TCP, TLS and ApiVersions
+LOGIN_TRIPS = 6  # those of a ping, one for SaslHandshake, and two for SCRAM
 COORDINATORS = 6  # the number of brokers that lead partitions of __consumer_offsets
-SERVING = {is_kraft: ListenerStatus(True, is_kraft=is_kraft) for is_kraft in (False, True)}
-NO_ANSWER = ListenerStatus(False, False, "no answer in time")
-STEP_S = 0.05  # the polling interval of the group coordinator
-ELECTION_S = 0.25  # the interval between attempts to forward a request to the controller
+SERVING = {is_kraft: ListenerStatus(serves=True, is_kraft=is_kraft) for is_kraft in (False, True)}
+TIMED_OUT = ListenerStatus(serves=False, refused=False, reason="no answer in time")
+COORDINATOR_POLL_S = 0.05  # the polling interval of the group coordinator
+FORWARD_RETRY_S = 0.25  # the interval between attempts to forward a request to the controller
 
 
 class MetadataSnapshot:
@@ -53,58 +54,68 @@ class MetadataSnapshot:
     """
 
     def __init__(self, nodes: Sequence[Server], copies: int) -> None:
-        brokers = [one for one in nodes if one.is_broker]
-        self.members = frozenset(one.id for one in brokers if one.czxid is not None)
-        self.of_zookeeper = frozenset(one.id for one in brokers if one.was_never_in_kraft)
-        self.serving = frozenset(one.id for one in brokers if one.has_open_port and not one.frozen)
-        self.in_sync = frozenset(one.id for one in brokers if one.in_sync)
-        self._ids, self._copies = [one.id for one in brokers], copies
+        brokers = [node for node in nodes if node.is_broker]
+        self.members = frozenset(node.id for node in brokers if node.czxid is not None)
+        self.in_zookeeper_mode = frozenset(node.id for node in brokers if node.was_never_in_kraft)
+        self.serving = frozenset(
+            node.id for node in brokers if node.has_open_port and not node.frozen
+        )
+        self.in_sync = frozenset(node.id for node in brokers if node.in_sync)
+        self._ids = [node.id for node in brokers]
+        self._replication_factor = copies
 
     def same_as(self, other: "MetadataSnapshot") -> bool:
-        names = ("members", "of_zookeeper", "serving", "in_sync")
+        names = ("members", "in_zookeeper_mode", "serving", "in_sync")
         return all(getattr(self, name) == getattr(other, name) for name in names)
 
     @cached_property
     def partitions(self) -> tuple[Replicas, ...]:
         return tuple(
-            Replicas(assigned, tuple(one for one in assigned if one in self.in_sync))
-            for assigned in _placed(self._ids, self._copies)
+            Replicas(assigned, tuple(replica for replica in assigned if replica in self.in_sync))
+            for assigned in _assign_replicas(self._ids, self._replication_factor)
         )
 
     @cached_property
     def under_replicated(self) -> tuple[Partition, ...]:
         return tuple(
-            Partition("topic", number, one.assigned, one.in_sync, next(iter(one.in_sync), None))
-            for number, one in enumerate(self.partitions)
-            if one.in_sync != one.assigned
+            Partition(
+                "topic",
+                number,
+                replicas.assigned,
+                replicas.in_sync,
+                leader=next(iter(replicas.in_sync), None),
+            )
+            for number, replicas in enumerate(self.partitions)
+            if replicas.in_sync != replicas.assigned
         )
 
 
-def _placed(ids: list[int], copies: int) -> list[tuple[int, ...]]:
-    if not copies:
+def _assign_replicas(ids: list[int], replication_factor: int) -> list[tuple[int, ...]]:
+    if not replication_factor:
         return [tuple(ids)]
-    ring = ids * copies
-    return [tuple(sorted({*ring[first : first + copies]})) for first in range(len(ids))]
+    ring = ids * replication_factor
+    return [tuple(sorted({*ring[first : first + replication_factor]})) for first in range(len(ids))]
 
 
 class MetadataHistory(StrictAttributes):
     """Every version of the metadata, with the time when it took effect."""
 
     def __init__(self, nodes: Sequence[Server], copies: int) -> None:
-        self._nodes, self._copies = nodes, copies
-        self._views = [(0.0, MetadataSnapshot(nodes, copies))]
+        self._nodes = nodes
+        self._replication_factor = copies
+        self._snapshots = [(0.0, MetadataSnapshot(nodes, copies))]
 
     def note(self, now: float) -> None:
-        view = MetadataSnapshot(self._nodes, self._copies)
-        if not view.same_as(self._views[-1][1]):
-            self._views.append((now, view))
+        snapshot = MetadataSnapshot(self._nodes, self._replication_factor)
+        if not snapshot.same_as(self._snapshots[-1][1]):
+            self._snapshots.append((now, snapshot))
 
     def between(self, since: float, until: float) -> list[MetadataSnapshot]:
-        later = [view for at, view in self._views if since < at <= until]
+        later = [snapshot for at, snapshot in self._snapshots if since < at <= until]
         return [self.at(max(since, 0.0)), *later]
 
     def at(self, moment: float) -> MetadataSnapshot:
-        return next(view for at, view in reversed(self._views) if at <= moment)
+        return next(snapshot for at, snapshot in reversed(self._snapshots) if at <= moment)
 
 
 @dataclass(slots=True)
@@ -118,7 +129,8 @@ class Connection:
 class SimulatedKafkaClient(StrictAttributes, KafkaClient):
     def __init__(self, world: "World") -> None:
         super().__init__(KafkaAccess(), world.clock)
-        self._world, self._load = world, world.schedule.background_load
+        self._world = world
+        self._load = world.schedule.background_load
         self.round_trip_s = self._load.round_trip_s
         self.throttled: dict[str, tuple[str, ...]] = {}  # the settings of each throttled topic
 
@@ -128,41 +140,49 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
 
         The block computes the response, which then ages while it travels back to the tool.
         """
-        node = self._world.servers[address[1] % 100 - 1]
+        node = self._node_at(address)
         until = self._clock.now() + timeout
         self._world.requests.append((self._clock.time, node.id, "kafka"))
         if self.round_trip_s:
-            kept = self._pool.take(address)
-            trips += 0 if kept and kept.jvm.is_responding else LOGIN_TRIPS + bool(kept)
-        self._pass(self._request_latency_s(node, trips), until)
+            pooled_connection = self._pool.take(address)
+            if not pooled_connection:
+                trips += LOGIN_TRIPS
+            elif not pooled_connection.jvm.is_responding:
+                trips += LOGIN_TRIPS + 1  # it takes one more to notice the broken connection
+        self._sleep_or_time_out(self._request_latency_s(node, trips), until)
         while (silent_s := self._silent_s(node)) > 0:
-            self._pass(silent_s, until)
+            self._sleep_or_time_out(silent_s, until)
         if not _listens(node, address):
             raise ConnectionRefused(f"nobody listens at {joined(address)}")
         yield node
-        if way_back := self._response_latency_s(node):
-            self._pass(way_back, until)
+        if latency_s := self._response_latency_s(node):
+            self._sleep_or_time_out(latency_s, until)
         if self.round_trip_s:
             self._pool.put(address, Connection(node.jvm))
 
+    def _node_at(self, address: Address) -> Server:
+        node_id = address[1] % 100  # the port ends in the node's id
+        return self._world.servers[node_id - 1]
+
     def _request_latency_s(self, node: Server, trips: int) -> float:
-        return ANSWER_S + self._response_latency_s(node) + (trips - 1) * self.round_trip_s
+        return REQUEST_LATENCY_S + self._response_latency_s(node) + (trips - 1) * self.round_trip_s
 
     def _response_latency_s(self, node: Server) -> float:
-        # With ZooKeeper, ``read`` is the latency of the metrics instead.
+        # With ZooKeeper, ``response_time_s`` is the latency of the metrics instead.
         read_s = node.behaviour.response_time_s if self._world.is_kraft else 0.0
         return (read_s + self.round_trip_s) / 2
 
     def _silent_s(self, node: Server) -> float:
         """Return how much longer (s) the node stays unresponsive, given the faults so far."""
-        life, now = node.jvm, self._clock.now()
+        jvm = node.jvm
+        now = self._clock.now()
         until = 0.0
-        if life.alive:
+        if jvm.alive:
             pause = self._world.background.pause(node.id, now)
-            until = max(life.frozen_until, pause[1] if pause else 0.0)
+            until = max(jvm.frozen_until, pause[1] if pause else 0.0)
         return max(until, self._world.registry_unreachable_until) - now
 
-    def _pass(self, seconds: float, until: float) -> None:
+    def _sleep_or_time_out(self, seconds: float, until: float) -> None:
         self._clock.sleep(min(seconds, until - self._clock.now()))
         if self._clock.now() >= until:
             raise KafkaUnavailable("no answer in time")
@@ -181,43 +201,50 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
         until = self._clock.now() + timeout
         with self.open(address, timeout) as node:
             while self._world.is_kraft and self._world.controllers.leader is None:
-                self._pass(ELECTION_S, until)
+                self._sleep_or_time_out(FORWARD_RETRY_S, until)
             yield node
 
     def serves(self, addresses: Mapping[int, Address], timeout: float) -> dict[int, ListenerStatus]:
         """Ping all nodes at once. One thread per node would dominate the simulation's run time."""
-        began, servers = self._clock.now(), self._world.servers
-        until, answers = began + timeout, dict.fromkeys(addresses, NO_ANSWER)
-        nodes = {key: servers[address[1] % 100 - 1] for key, address in addresses.items()}
-        due = [
-            (began + self._request_latency_s(node, PING_TRIPS), key) for key, node in nodes.items()
+        began = self._clock.now()
+        until = began + timeout
+        statuses = dict.fromkeys(addresses, TIMED_OUT)
+        nodes = {node_id: self._node_at(address) for node_id, address in addresses.items()}
+        arrivals = [
+            (began + self._request_latency_s(node, PING_TRIPS), node_id)
+            for node_id, node in nodes.items()
         ]
-        heapify(due)
+        heapify(arrivals)
         self._world.requests.append((began, tuple(addresses), "ping"))
         done_at = began
-        while due and due[0][0] < until:
-            at, key = heappop(due)
+        while arrivals and arrivals[0][0] < until:
+            at, node_id = heappop(arrivals)
             if at > self._clock.time:
                 self._clock.sleep(at - self._clock.time)
-            node, now = nodes[key], self._clock.time
+            node = nodes[node_id]
+            now = self._clock.time
             if (silent_s := self._silent_s(node)) > 0:
-                heappush(due, (now + silent_s, key))
-            elif not _listens(node, addresses[key]):
-                answers[key] = ListenerStatus(
-                    False, True, f"nobody listens at {joined(addresses[key])}"
+                heappush(arrivals, (now + silent_s, node_id))
+            elif not _listens(node, addresses[node_id]):
+                statuses[node_id] = ListenerStatus(
+                    serves=False,
+                    refused=True,
+                    reason=f"nobody listens at {joined(addresses[node_id])}",
                 )
             else:
-                self._note(node)
+                self._record_read(node)
                 done_at = max(done_at, now + self._response_latency_s(node))
                 if now + self._response_latency_s(node) < until:
-                    answers[key] = SERVING[node.is_in_kraft]
+                    statuses[node_id] = SERVING[node.is_in_kraft]
         if addresses:
-            self._clock.sleep((until if due else min(done_at, until)) - self._clock.time)
-        return answers
+            self._clock.sleep((until if arrivals else min(done_at, until)) - self._clock.time)
+        return statuses
 
-    def _note(self, *nodes: Server) -> None:
+    def _record_read(self, *nodes: Server) -> None:
         # With ZooKeeper, reading the metrics sets ``read_at``.
-        for node in nodes if self._world.is_kraft else ():
+        if not self._world.is_kraft:
+            return
+        for node in nodes:
             self._world.proxies[node.id - 1].read_at = self._clock.now()
 
     def metadata_version(self, address: Address, timeout: float) -> tuple[int, int]:
@@ -226,18 +253,23 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
 
     def cluster(self, address: Address, timeout: float) -> Nodes:
         with self.open(address, timeout) as node:
-            view = self._view(node)
-            known = {one.id for one in self._world.nodes if one.is_broker}
+            snapshot = self._snapshot_of(node)
+            listed_ids = {server.id for server in self._world.nodes if server.is_broker}
             fenced = None
             if self._world.schedule.migrates:  # Kafka 3.9
-                known = view.members | (frozenset() if node.is_in_kraft else view.of_zookeeper)
+                listed_ids = snapshot.members | (
+                    frozenset() if node.is_in_kraft else snapshot.in_zookeeper_mode
+                )
             else:
-                fenced = frozenset(known - view.members)
+                fenced = frozenset(listed_ids - snapshot.members)
             world = self._world
-            brokers = {key: _broker(key, world.name_of(key), world.racks) for key in known}
+            brokers = {
+                node_id: _broker(node_id, world.name_of(node_id), world.racks)
+                for node_id in listed_ids
+            }
             return Nodes("simulated", brokers, fenced)
 
-    def _view(self, node: Server) -> MetadataSnapshot:
+    def _snapshot_of(self, node: Server) -> MetadataSnapshot:
         return self._world.metadata.at(node.metadata_current_until)
 
     def metadata(
@@ -248,32 +280,36 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
         preferred: Collection[int] = (),
     ) -> Metadata:
         until = self._clock.now() + timeout
-        with self.open(address, timeout, trips=2 + with_placement) as node:
+        with self.open(address, timeout, trips=3 if with_placement else 2) as node:
             if self._world.metadata_unreadable_until > self._clock.now():
                 return Metadata(unknown="all topics: Kafka error -1")
-            view, extras = self._view(node), self._extras(node)
-            more = [extra.as_partition(view.in_sync) for extra in extras]
-            behind = (*view.under_replicated, *(p for p in more if p.isr != p.replicas))
+            snapshot = self._snapshot_of(node)
+            background = self._background_partitions(node)
+            described = [partition.as_partition(snapshot.in_sync) for partition in background]
+            lagging = [partition for partition in described if partition.isr != partition.replicas]
+            under_replicated = (*snapshot.under_replicated, *lagging)
             clients = self._world.clients
             metadata = Metadata(
-                len(view.partitions) + len(extras),
-                behind,
-                tuple(partition for partition in behind if partition.leader is None),
+                len(snapshot.partitions) + len(background),
+                under_replicated,
+                tuple(partition for partition in under_replicated if partition.leader is None),
                 topics=self._topics(node) if with_placement else (),
                 led_by_others=clients.led_by_others(preferred) if clients and preferred else (),
-                coordinators=frozenset(sorted(view.in_sync)[:COORDINATORS]),
+                coordinators=frozenset(sorted(snapshot.in_sync)[:COORDINATORS]),
             )
         if self._load.metadata_decoding_s:
-            self._pass(self._load.metadata_decoding_s, until)
+            self._sleep_or_time_out(self._load.metadata_decoding_s, until)
         return metadata
 
-    def _extras(self, node: Server) -> list[BackgroundPartition]:
+    def _background_partitions(self, node: Server) -> list[BackgroundPartition]:
         return self._world.background.at(node.metadata_current_until)
 
     def _topics(self, node: Server) -> tuple[Topic, ...]:
-        view = self._view(node)
-        others = (extra.as_topic(view.in_sync) for extra in self._extras(node))
-        return Topic("topic", view.partitions, id=self._world.topic_id()), *others
+        snapshot = self._snapshot_of(node)
+        others = (
+            partition.as_topic(snapshot.in_sync) for partition in self._background_partitions(node)
+        )
+        return Topic("topic", snapshot.partitions, id=self._world.topic_id()), *others
 
     def replicas(
         self, address: Address, topics: Collection[str], timeout: float
@@ -290,29 +326,34 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
     ) -> dict[str, int]:
         """Return offsets for the background partitions only, as no others have logs."""
         with self.open(address, timeout) as node:
-            end = round(self._clock.now() * RECORDS_PER_S)
-            return {
-                f"{extra.topic}-0": 0
-                if earliest
-                else end - extra.lag * (node.id in extra.out_of_sync)
-                for extra in self._extras(node)
-                if any(partition.topic == extra.topic for partition in partitions)
-            }
+            leader_offset = round(self._clock.now() * RECORDS_PER_S)
+            topics = {partition.topic for partition in partitions}
+            offsets = {}
+            for partition in self._background_partitions(node):
+                if partition.topic in topics:
+                    lag = partition.lag if node.id in partition.out_of_sync else 0
+                    offsets[f"{partition.topic}-0"] = 0 if earliest else leader_offset - lag
+            return offsets
 
     def log_sizes(
         self, address: Address, partitions: Sequence[Partition], timeout: float
     ) -> dict[str, int]:
-        ends = self.log_offsets(address, partitions, timeout)
-        return {name: end * RECORD_SIZE for name, end in ends.items()}
+        end_offsets = self.log_offsets(address, partitions, timeout)
+        return {name: offset * RECORD_SIZE for name, offset in end_offsets.items()}
 
     def minimums(self, address: Address, topics: Sequence[str], timeout: float) -> Minimums:
         with self.open(address, timeout) as node:
-            least = self._world.schedule.min_in_sync
-            if least is None:
-                least = len(self._view(node).partitions[0].assigned) - 1
-            known = {extra.topic: extra.min_in_sync for extra in self._extras(node)}
-            known["topic"] = least
-            return Minimums({name: known[name] for name in topics if name in known})
+            min_isr = self._world.schedule.min_in_sync
+            if min_isr is None:
+                min_isr = len(self._snapshot_of(node).partitions[0].assigned) - 1
+            min_isr_by_topic = {
+                partition.topic: partition.min_in_sync
+                for partition in self._background_partitions(node)
+            }
+            min_isr_by_topic["topic"] = min_isr
+            return Minimums(
+                {name: min_isr_by_topic[name] for name in topics if name in min_isr_by_topic}
+            )
 
     def throttles(
         self, address: Address, topics: Sequence[str], timeout: float
@@ -346,7 +387,9 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
         with self._forward_to_controller(address, timeout) as node:
             if not node.is_in_kraft:
                 raise KafkaUnavailable("it knows no quorum")
-            self._note(*(one for one in self._world.controllers.voters if not one.is_broker))
+            self._record_read(
+                *(voter for voter in self._world.controllers.voters if not voter.is_broker)
+            )
             return self._world.controllers.describe()
 
     def reassignments(
@@ -355,12 +398,12 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
         with self._forward_to_controller(address, timeout):
             now = self._clock.now()
             moves = {
-                (extra.topic, 0): Reassignment(extra.adding, extra.removing)
-                for extra in self._world.background.at(now)
-                if extra.adding
+                (partition.topic, 0): Reassignment(partition.adding, partition.removing)
+                for partition in self._world.background.at(now)
+                if partition.adding
             }
             if self._world.reassigned_until > now:
-                moves["moving", 0] = Reassignment((1,), ())
+                moves["moving", 0] = Reassignment(adding=(1,), removing=())
             return moves
 
     def elect_preferred(
@@ -373,9 +416,8 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
 
 @cache
 def _broker(node_id: int, host: str, racks: int) -> Broker:
-    return Broker(
-        node_id, host, f"rack{(node_id - 1) % racks}" if racks else "", BROKER_PORT_BASE + node_id
-    )
+    rack = f"rack{(node_id - 1) % racks}" if racks else ""
+    return Broker(node_id, host, rack, port=BROKER_PORT_BASE + node_id)
 
 
 def _listens(node: Server, address: Address) -> bool:
@@ -391,21 +433,21 @@ class Groups(FakeGroups):
     def __init__(self, world: "World") -> None:
         super().__init__(world.clock)  # type: ignore[arg-type]
         self._nodes = {
-            (world.name_of(one.id), BROKER_PORT_BASE + one.id): one
-            for one in world.nodes
-            if one.is_broker
+            (world.name_of(node.id), BROKER_PORT_BASE + node.id): node
+            for node in world.nodes
+            if node.is_broker
         }
         self.addresses = list(self._nodes)
         self.coordinator = self.addresses[0]
 
     def follow(self) -> None:
         """Move the coordinator to another broker if the current one is no longer in sync."""
-        in_sync = [address for address, one in self._nodes.items() if one.in_sync]
+        in_sync = [address for address, node in self._nodes.items() if node.in_sync]
         if in_sync and self.coordinator not in in_sync:
             self.move_coordinator(self._nodes[in_sync[0]].behaviour.coordinator_load_s, in_sync[0])
 
     def _wait(self) -> None:
-        self.clock.sleep(STEP_S)
+        self.clock.sleep(COORDINATOR_POLL_S)
 
 
 class ConnectionRefused(KafkaUnavailable):
@@ -434,7 +476,7 @@ class Registry(RecordingRegistry, Kraft):
 
     def __init__(self, world: "World") -> None:
         bootstrap = [
-            (f"n{one.id}", BROKER_PORT_BASE + one.id) for one in world.nodes if one.is_broker
+            (f"n{node.id}", BROKER_PORT_BASE + node.id) for node in world.nodes if node.is_broker
         ]
         super().__init__(bootstrap, SimulatedKafkaClient(world), world.clock)
         self.connect_initially(world)
@@ -450,6 +492,5 @@ class RequestLog(StrictAttributes):
 
     def __init__(self) -> None:
         self.read_at = 0.0
-        self.fresh_responses = (
-            0  # the number of health checks that it responded to since the last stop
-        )
+        # The number of health checks that the node responded to since the last stop.
+        self.fresh_responses = 0

@@ -17,10 +17,10 @@ HOLDER: dict[str, object] = {"user": "ann", "host": "here", "pid": 7, "since": "
 
 class RecordingLock(StrictAttributes):
     def __init__(self, world: "World", note: str | None = "") -> None:
-        self._world, self._clock = world, world.clock
-        self.lost_between: tuple[float, float] | None = (
-            None  # the lock was lost between these two times
-        )
+        self._world = world
+        self._clock = world.clock
+        # The lock was lost at some point between these two times.
+        self.lost_between: tuple[float, float] | None = None
         self.held_at = 0.0  # when the lock was last confirmed to be ours
         self.marker = note  # the recovery marker, or None if it could not be written
         self._holding = ExitStack()
@@ -28,10 +28,11 @@ class RecordingLock(StrictAttributes):
         self.loss = self._lock.loss
 
     def ensure_held(self) -> bool:
-        is_new = self._lock.ensure_held()
-        self.lost_between = (self.held_at, self._clock.now()) if is_new else self.lost_between
+        was_reacquired = self._lock.ensure_held()
+        if was_reacquired:
+            self.lost_between = (self.held_at, self._clock.now())
         self.held_at = self._clock.now()
-        return is_new
+        return was_reacquired
 
     def show(self, brokers: Sequence[Broker]) -> None:
         self._lock.show(brokers)

@@ -28,15 +28,16 @@ if TYPE_CHECKING:
     from tests.simulation.world import World
 
 TICKS = 100  # clock ticks per second
-UP_BEFORE_S = 20_000.0  # the machine's uptime when the simulation starts
+INITIAL_UPTIME_S = 20_000.0  # the machine's uptime when the simulation starts
 # A template for /proc/PID/stat. The process always has 90 threads.
 STAT = "{pid} ({name}) S 1 1 1 0 -1 0 0 0 0 0 1 1 0 0 20 0 90 0 {ticks} 9 9 9 1 1 0 0 0 0 0"
-DATA = "/data"
+DATA_DIR = "/data"
 DEFINITIONS = b"""log.retention.hours INT 168
 log.cleanup.policy LIST delete
 min.insync.replicas INT 1
 """
-STRANGER_ENDS_S = 10.0  # how long a node of another cluster takes to stop
+FOREIGN_NODE_STOP_S = 10.0  # how long a node of another cluster takes to stop
+STOPS_FOREIGN_NODE = (FOREIGN_NODE, OWN_AND_FOREIGN_NODE)
 
 
 class Program(StrictAttributes):
@@ -45,7 +46,10 @@ class Program(StrictAttributes):
     behaviour = CommandBehaviour()
 
     def __init__(self, name: str, seconds: float, status: int = 0, answer: str = "") -> None:
-        self.name, self.seconds, self.status, self.answer = name, seconds, status, answer
+        self.name = name
+        self.seconds = seconds
+        self.status = status
+        self.answer = answer
         self.ends_at = FOREVER
         self.server: Server | None = None
 
@@ -54,11 +58,12 @@ class Machine(StrictAttributes):
     """One operating system and its nodes, each of which is a separate service."""
 
     def __init__(self, world: "World", servers: list[Server]) -> None:
-        self._world, self._clock = world, world.clock
+        self._world = world
+        self._clock = world.clock
         self.servers = servers
         self.name = f"machine-{servers[0].id}"
         self.boots = 0
-        self._booted_at = self._clock.time - UP_BEFORE_S
+        self._booted_at = self._clock.time - INITIAL_UPTIME_S
         self.down_until = 0.0  # SSH connections fail until then
         self.is_slow = False  # while it is down, connections hang before they fail
         self.login_s = 0.0
@@ -71,11 +76,11 @@ class Machine(StrictAttributes):
         self.duplicate_process_until = 0.0
         # A node of another cluster runs here, and one of our nodes may run in a container.
         self.shows_foreign_node = any(
-            FOREIGN_NODE in one.behaviour.stop.stops_nodes for one in servers
+            node.behaviour.stop.stops_nodes in STOPS_FOREIGN_NODE for node in servers
         )
         self.has_foreign_node = self.shows_foreign_node
-        # When that other node exits, some time after it was told to stop.
-        self._stranger_ends_at = 0.0
+        # When the foreign node exits, some time after it was told to stop.
+        self._foreign_node_exits_at = 0.0
         # OpenRC gave up stopping these nodes, and still lists them as started.
         self.listed_as_started: set[Server] = set()
         # systemd has not reloaded the changed unit files of these nodes.
@@ -83,7 +88,7 @@ class Machine(StrictAttributes):
         # When the tool last searched for each node's process.
         self.process_searched_at = dict.fromkeys(servers, 0.0)
         self.sessions: list[Session] = []
-        self.guards: dict[Server, list[GuardScript]] = {one: [] for one in servers}
+        self.guards: dict[Server, list[GuardScript]] = {node: [] for node in servers}
         self.programs: list[Program] = []
         self._starts = dict.fromkeys(servers, 0)  # the number of start commands for each node
 
@@ -109,15 +114,17 @@ class Machine(StrictAttributes):
             if server in self.drops_next_query:
                 self.drops_next_query.remove(server)
                 return Program(command, FOREVER)
-            name, *words = words_of(script.rpartition("\nanswer ")[2])
+            name, *arguments = split_arguments(script.rpartition("\nanswer ")[2])
             self._world.requests.append((self._clock.time, server.id, name))
-            lines = [*getattr(self, f"_{name}")(server, *words), "end"]
+            lines = [*getattr(self, f"_{name}")(server, *arguments), "end"]
             return Program(command, self._query_duration_s(server, name), answer="\n".join(lines))
         if command.startswith("sh -c ': "):
-            mark, _, line = command[7:].removeprefix(": ").partition("; ")
-            run = {"stop": self._stop, "start": self._start, "task": self._task}
-            program = run[mark.split("-")[3]](server, line)
-            program.name, program.server = mark, server
+            command_name, _, line = command.removeprefix("sh -c ': ").partition("; ")
+            handlers = {"stop": self._stop, "start": self._start, "task": self._task}
+            verb = command_name.split("-")[3]  # the name is kafka-rolling-restart-VERB-...
+            program = handlers[verb](server, line)
+            program.name = command_name
+            program.server = server
             program.ends_at = self._clock.time + program.seconds
             self.programs.append(program)
             return program
@@ -125,91 +132,98 @@ class Machine(StrictAttributes):
 
     def runs(self, server: Server, *verbs: str) -> bool:
         """Return whether one of the tool's commands for a node is still running."""
-        ours = [one for one in self.programs if one.server is server]
-        running = [one.name for one in ours if one.ends_at > self._clock.time]
+        programs = [program for program in self.programs if program.server is server]
+        running = [program.name for program in programs if program.ends_at > self._clock.time]
         return any(f"-{verb}-" in name for verb in verbs for name in running)
 
-    def _query_duration_s(self, server: Server, question: str) -> float:
+    def _query_duration_s(self, server: Server, query: str) -> float:
         """Return how long (s) a query takes. The initial preflight's queries take no time."""
         is_slow = (
-            question in ("search", "process", "unit", "log", "command_runs")
-            and self._world.has_begun
+            query in ("search", "process", "unit", "log", "command_runs") and self._world.has_begun
         )
         return server.behaviour.process_search_s if is_slow else 0.0
 
     def _stop(self, server: Server, _line: str) -> Program:
         self._world.on_stop_command(server)
-        deed = server.behaviour.stop
+        behaviour = server.behaviour.stop
         if server.behaviour.uses_openrc and server.alive:
             self.listed_as_started.add(server)
         elif server.behaviour.uses_openrc:
             self.listed_as_started.discard(server)
-            return Program("", 0.1)
-        if deed.kills_after_s is not None:
+            return Program("", seconds=0.1)
+        if behaviour.kills_after_s is not None:
             self._clock.call_later(
-                deed.kills_after_s, partial(self._kill, server, deed.kill_delay_s)
+                behaviour.kills_after_s, partial(self._kill, server, behaviour.kill_delay_s)
             )
-        if deed.is_effective:
+        if behaviour.is_effective:
             self._clock.call_later(
-                deed.effect_after_s, partial(self._take_stop, server, deed.stops_nodes)
+                behaviour.effect_after_s, partial(self._apply_stop, server, behaviour.stops_nodes)
             )
-        return _program_of(deed)
+        return _program_of(behaviour)
 
-    def _take_stop(self, server: Server, ends: str) -> None:
-        others = [one for one in self.servers if one is not server]
-        if self.has_foreign_node and FOREIGN_NODE in ends:
+    def _apply_stop(self, server: Server, stops_nodes: str) -> None:
+        others = [node for node in self.servers if node is not server]
+        if self.has_foreign_node and stops_nodes in STOPS_FOREIGN_NODE:
             self.has_foreign_node = False
-            self._stranger_ends_at = self._clock.time + STRANGER_ENDS_S
+            self._foreign_node_exits_at = self._clock.time + FOREIGN_NODE_STOP_S
         nodes = {
             OWN_NODE: [server],
             ALL_NODES: self.servers,
             OTHER_NODE: others[:1],
             FOREIGN_NODE: [],
+            OWN_AND_FOREIGN_NODE: [server],
         }
-        for node in {**nodes, OWN_AND_FOREIGN_NODE: [server]}[ends]:
-            is_ours = not self._world.is_over  # after the run, the tool cannot start the node again
-            if is_ours and node is not server and node.alive and not node.jvm.is_stop_requested:
+        for node in nodes[stops_nodes]:
+            was_running = node.alive and not node.jvm.is_stop_requested
+            # After the run, the tool cannot start the node again.
+            if node is not server and was_running and not self._world.is_over:
                 self._world.also_stopped.append(node)
             node.should_run = False
             node.terminate()
 
     def _start(self, server: Server, line: str) -> Program:
-        deed = self.next_start(server)
-        self._world.on_start_command(server, deed)
+        behaviour = self.next_start(server)
+        self._world.on_start_command(server, behaviour)
         if "restart" in line and server.alive:
             server.restart_externally()
-        self.take_start(server, deed)
-        return _program_of(deed)
+        self.take_start(server, behaviour)
+        return _program_of(behaviour)
 
     def next_start(self, server: Server) -> CommandBehaviour:
-        deeds, number = server.behaviour.start_attempts, self._starts[server]
+        attempts = server.behaviour.start_attempts
+        number = self._starts[server]
         self._starts[server] += 1
-        return deeds[number] if number < len(deeds) else CommandBehaviour()
+        return attempts[number] if number < len(attempts) else CommandBehaviour()
 
     def take_start(self, server: Server, deed: CommandBehaviour) -> None:
         """Apply the effect of a start command, whether the tool or the guard ran it."""
-        if (
-            deed.kills_after_s is not None
-        ):  # the command times out, and kills the process that it started
+        if deed.kills_after_s is not None:
+            # The command times out, and kills the process that it started.
             self._clock.call_later(
                 deed.kills_after_s, partial(self._kill, server, deed.kill_delay_s)
             )
-        if deed.is_effective and not _is_exited(server) and server not in self.listed_as_started:
+        if (
+            deed.is_effective
+            and not _is_active_without_process(server)
+            and server not in self.listed_as_started
+        ):
             self._clock.call_later(deed.effect_after_s, server.launch)
 
-    def _kill(self, server: Server, lag: float) -> None:
-        life = server.jvm
-        life.killed_by_tool = life.alive
-        self._clock.call_later(lag, lambda: server.crash(life))
+    def _kill(self, server: Server, delay_s: float) -> None:
+        jvm = server.jvm
+        jvm.killed_by_tool = jvm.alive
+        self._clock.call_later(delay_s, lambda: server.crash(jvm))
 
     def _task(self, server: Server, line: str) -> Program:
-        job = self._world.schedule.post_stop
-        assert job is not None
+        task = self._world.schedule.post_stop
+        assert task is not None
         if "reboot" in line:
-            self._clock.call_later(0.0, partial(self.reboot, server, job.duration_s))
-            return Program("", 0.0)
-        program = Program("", job.duration_s, int(job.fails), "no" if job.fails else "")
-        self._clock.call_later(job.duration_s, partial(self._world.on_task_finished, server, job))
+            self._clock.call_later(0.0, partial(self.reboot, server, task.duration_s))
+            return Program("", seconds=0.0)
+        program = Program(
+            "", task.duration_s, status=1 if task.fails else 0, answer="no" if task.fails else ""
+        )
+        self._clock.call_later(task.duration_s, partial(self._world.on_task_finished, server, task))
         return program
 
     def reboot(self, asked: Server, seconds: float) -> None:
@@ -219,27 +233,29 @@ class Machine(StrictAttributes):
         self.become_unreachable(seconds, is_slow=False)
         self._clock.call_later(seconds, partial(self._boot, asked))
 
-    def _boot(self, asked: Server) -> None:
+    def _boot(self, target: Server) -> None:
         self.boots += 1
         self._booted_at = self._clock.time
         for server in self.servers:
             server.boots = self.boots
             if server.behaviour.restarts_on_crash:
                 server.launch()
-        self._world.tasks_done.append(("post-stop", asked.id))
+        self._world.tasks_done.append(("post-stop", target.id))
 
-    # The output of look.sh for each query
+    # The output of look.sh for each query. `run` finds these methods by the query's name.
 
     def _command_runs(self, _server: Server, name: str) -> Iterator[str]:
-        found = [one for one in self.programs if re.search(name, one.name)]
-        if any(not one.behaviour.is_visible_on_host for one in found):
+        matches = [program for program in self.programs if re.search(name, program.name)]
+        if any(not program.behaviour.is_visible_on_host for program in matches):
             yield "found 2"  # pgrep failed
+        elif any(program.ends_at > self._clock.time for program in matches):
+            yield "found 0"  # pgrep found a match
         else:
-            yield f"found {int(all(one.ends_at <= self._clock.time for one in found))}"
+            yield "found 1"  # pgrep found no match
 
     def _now(self, server: Server) -> Iterator[str]:
-        shown = self._clock.time + server.behaviour.clock_jump_s * (len(server.jvms) - 1)
-        yield f"clock {shown:.9f}"
+        host_time = self._clock.time + server.behaviour.clock_jump_s * (len(server.jvms) - 1)
+        yield f"clock {host_time:.9f}"
         yield f"self {self._stat(99, self._clock.time, 'cat')}"
         yield f"boot {self.name} boot {self.boots}"
         yield f"uptime {self._clock.time - self._booted_at:.2f} 9.99"
@@ -247,8 +263,8 @@ class Machine(StrictAttributes):
         if server.behaviour.is_process_visible or self.shows_foreign_node:
             yield f"init {self._stat(1, self._booted_at, 'systemd')}"
 
-    def _stat(self, pid: int, born: float, name: str = "java") -> str:
-        ticks = round((born - self._booted_at) * TICKS)
+    def _stat(self, pid: int, started_at: float, name: str = "java") -> str:
+        ticks = round((started_at - self._booted_at) * TICKS)
         return STAT.format(pid=pid, name=name, ticks=ticks)
 
     def _process(self, server: Server, pid: str) -> Iterator[str]:
@@ -264,35 +280,41 @@ class Machine(StrictAttributes):
 
     def _say_unit(self, server: Server) -> Iterator[str]:
         """Yield the unit's properties from systemd. A hidden node is not run by systemd."""
-        life, nature = server.jvm, server.behaviour
+        jvm = server.jvm
+        behaviour = server.behaviour
         if (
-            not nature.is_process_visible
-            or nature.uses_openrc
+            not behaviour.is_process_visible
+            or behaviour.uses_openrc
             or self.duplicate_process_until > self._clock.time
         ):
             return
-        is_restarted = not life.alive and server.should_run and nature.restarts_on_crash
-        active, sub = ("active", "running") if life.alive else ("inactive", "dead")
-        if not life.alive and server.should_run:
-            active, sub = ("activating", "auto-restart") if is_restarted else ("failed", "failed")
-        if _is_exited(server):
-            active, sub = "active", "exited"
-        pid = life.pid if life.alive else 0
+        if jvm.alive:
+            active_state, sub_state = "active", "running"
+        elif not server.should_run:
+            active_state, sub_state = "inactive", "dead"
+        elif behaviour.unit_remains_active:
+            active_state, sub_state = "active", "exited"
+        elif behaviour.restarts_on_crash:
+            active_state, sub_state = "activating", "auto-restart"
+        else:
+            active_state, sub_state = "failed", "failed"
+        awaits_auto_restart = not jvm.alive and server.should_run and behaviour.restarts_on_crash
+        pid = jvm.pid if jvm.alive else 0
         yield f"Id {unit_of(server)}.service"
         yield "LoadState loaded"
-        yield f"ActiveState {active}"
-        yield f"SubState {sub}"
+        yield f"ActiveState {active_state}"
+        yield f"SubState {sub_state}"
         yield f"MainPID {pid}"
         if pid:
             yield "main java"
-        yield f"InvocationID {life.boot}-{life.pid}"
+        yield f"InvocationID {jvm.boot}-{jvm.pid}"
         yield f"ControlGroup /system.slice/{unit_of(server)}.service"
-        yield f"ExecMainStartTimestampMonotonic {round((life.started_at - self._booted_at) * 1e6)}"
-        if nature.unit_counts_restarts:
+        yield f"ExecMainStartTimestampMonotonic {round((jvm.started_at - self._booted_at) * 1e6)}"
+        if behaviour.unit_counts_restarts:
             yield f"NRestarts {server.restarts}"
-        result = "exit-code" if active == "failed" or is_restarted else "success"
-        yield f"Result {'signal' if life.killed_by_tool else result}"
-        yield f"ExecMainStatus {int(not life.alive)}"
+        result = "exit-code" if active_state == "failed" or awaits_auto_restart else "success"
+        yield f"Result {'signal' if jvm.killed_by_tool else result}"
+        yield f"ExecMainStatus {0 if jvm.alive else 1}"
         yield "ExecStart { path=/opt/kafka/bin/kafka-server-start.sh"
         yield "TimeoutStopUSec 5min"
         yield f"NeedDaemonReload {'yes' if server in self.changed_units else 'no'}"
@@ -306,58 +328,57 @@ class Machine(StrictAttributes):
         yield from self._say_unit(server)
         for other in self.servers:
             if other.alive and other.behaviour.is_process_visible:
-                yield from self._say_java(other, other.jvm)
-        is_stopping = self._stranger_ends_at > self._clock.time
+                yield from self._java_lines(other, other.jvm)
+        is_stopping = self._foreign_node_exits_at > self._clock.time
         if self.duplicate_process_until > self._clock.time or self.has_foreign_node or is_stopping:
             yield from ("java 77 0 90", f"stat {self._stat(77, self._booted_at + 9)}", "cgroup /")
             yield f"stopping {'yes' if is_stopping else 'no'}"
 
-    def _say_java(self, server: Server, life: SimulatedJvm) -> Iterator[str]:
-        yield f"java {life.pid} 0 90"
-        yield f"stat {self._stat(life.pid, life.started_at)}"
+    def _java_lines(self, server: Server, jvm: SimulatedJvm) -> Iterator[str]:
+        yield f"java {jvm.pid} 0 90"
+        yield f"stat {self._stat(jvm.pid, jvm.started_at)}"
         yield f"cgroup /system.slice/{unit_of(server)}.service"
         yield f"version {server.version}"
-        yield from self._say_settings(server)
+        yield from self._settings_lines(server)
         if server.behaviour.names_threads:
-            yield f"stopping {'yes' if life.is_stop_requested else 'no'}"
+            yield f"stopping {'yes' if jvm.is_stop_requested else 'no'}"
 
-    def _say_settings(self, server: Server) -> Iterator[str]:
+    def _settings_lines(self, server: Server) -> Iterator[str]:
         is_broker = not isinstance(server, Node) or server.is_broker
         yield f"file /etc/kafka/{server.id}.properties"
         yield f"set node.id={server.id}"
         yield f"set process.roles={'broker' if is_broker else 'controller'}"
-        yield f"set log.dirs={DATA}/{server.id}"
+        yield f"set log.dirs={DATA_DIR}/{server.id}"
 
     def _settings(self, server: Server, _pid: str) -> Iterator[str]:
         if server.behaviour.is_process_visible:
-            yield from self._say_settings(server)
+            yield from self._settings_lines(server)
             yield "owner 0 0"
 
-    def _log_dirs(self, server: Server, *_folders: str) -> Iterator[str]:
-        life = server.jvm
-        is_clean = not life.alive and life.wrote_clean_shutdown_file
-        yield f"folder {'yes' if is_clean else 'no'} {life.pid if life.alive else 0}"
+    def _log_dirs(self, server: Server, *_directories: str) -> Iterator[str]:
+        jvm = server.jvm
+        is_clean = not jvm.alive and jvm.wrote_clean_shutdown_file
+        yield f"folder {'yes' if is_clean else 'no'} {jvm.pid if jvm.alive else 0}"
 
-    def _log(self, server: Server, *_about: str) -> Iterator[str]:
+    def _log(self, server: Server, *_arguments: str) -> Iterator[str]:
         yield "date 2026-01-01 00:00:00"
         yield "source journal"
         if server.behaviour.logged_error and not server.alive:
             cause = server.behaviour.logged_error.format(server.jvm.pid)
             yield f"log ConfigException: Invalid value x for configuration y: {cause}"
         seconds = self._clock.time - server.jvm.started_at - server.behaviour.responds_after_s
-        loaded = int(
-            min(seconds / server.behaviour.log_recovery_s, 1.0) * server.behaviour.log_count
-        )
+        recovered_share = min(seconds / server.behaviour.log_recovery_s, 1.0)
+        loaded = int(recovered_share * server.behaviour.log_count)
         if server.alive and loaded > 0:
-            progress = f"{loaded}/{server.behaviour.log_count} completed in {DATA}/{server.id}"
-            yield f"log Completed load of Log(dir={DATA}/{server.id}/x-0) in 9ms ({progress})"
+            progress = f"{loaded}/{server.behaviour.log_count} completed in {DATA_DIR}/{server.id}"
+            yield f"log Completed load of Log(dir={DATA_DIR}/{server.id}/x-0) in 9ms ({progress})"
 
-    def _configuration(self, server: Server, *_about: str) -> Iterator[str]:
-        yield from ("check_begun", *self._say_file(server), "check_finished")
+    def _configuration(self, server: Server, *_arguments: str) -> Iterator[str]:
+        yield from ("check_begun", *self._file_lines(server), "check_finished")
         if self._world.file_of(server) is None:
             yield "mark 1"
 
-    def _say_file(self, server: Server) -> Iterator[str]:
+    def _file_lines(self, server: Server) -> Iterator[str]:
         values = self._world.file_of(server)
         if values is not None:
             for name, value in values.items():
@@ -369,19 +390,19 @@ class Machine(StrictAttributes):
         for value in ("0 0", "/usr/bin/java", "/opt/kafka/libs/*", f"/etc/kafka/{server.id}", ""):
             yield f"launch {value}"
 
-    def _stopped_configuration(self, server: Server, *_about: str) -> Iterator[str]:
-        yield from ("check_begun", *self._say_file(server))
+    def _stopped_configuration(self, server: Server, *_arguments: str) -> Iterator[str]:
+        yield from ("check_begun", *self._file_lines(server))
         if server.behaviour.config_error:
             yield f"check_broken {server.behaviour.config_error}"
         yield "check_finished"
 
-    def _file_systems(self, _server: Server, _owner: str, *folders: str) -> Iterator[str]:
-        yield from (f"type xfs {folder}" for folder in folders)
+    def _file_systems(self, _server: Server, _owner: str, *directories: str) -> Iterator[str]:
+        yield from (f"type xfs {directory}" for directory in directories)
 
-    def _disk_space(self, _server: Server, _pid: str, *folders: str) -> Iterator[str]:
-        yield from (f"blocks 4096 1000 500 500 .{folder}" for folder in folders)
+    def _disk_space(self, _server: Server, _pid: str, *directories: str) -> Iterator[str]:
+        yield from (f"blocks 4096 1000 500 500 .{directory}" for directory in directories)
 
-    def _installed(self, server: Server, *_about: str) -> Iterator[str]:
+    def _installed(self, server: Server, *_arguments: str) -> Iterator[str]:
         yield f"version {server.installed_version}"
 
     def _start_files(self, server: Server, pid: str) -> Iterator[str]:
@@ -392,16 +413,16 @@ class Machine(StrictAttributes):
         yield f"KillUserProcesses {'no' if server.behaviour.guard_survives_logout else 'yes'}"
 
 
-words_of = lru_cache(shlex.split)  # cached, because the same queries are parsed many times
+split_arguments = lru_cache(shlex.split)  # cached, because the same queries are parsed many times
 
 
-def _program_of(deed: CommandBehaviour) -> Program:
-    program = Program("", deed.duration_s, deed.exit_code, deed.stdout)
-    program.behaviour = deed
+def _program_of(behaviour: CommandBehaviour) -> Program:
+    program = Program("", behaviour.duration_s, behaviour.exit_code, behaviour.stdout)
+    program.behaviour = behaviour
     return program
 
 
-def _is_exited(server: Server) -> bool:
+def _is_active_without_process(server: Server) -> bool:
     """Return whether systemd reports the unit as active although its process exited on its own."""
     return server.behaviour.unit_remains_active and server.should_run and not server.alive
 

@@ -4,12 +4,12 @@ from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S
 from tests.simulation.schedule import BrokerBehaviour
-from tests.simulation.servers import Server, SimulatedJvm
+from tests.simulation.servers import PENDING_CONTROLLED_SHUTDOWN, RUNNING, Server, SimulatedJvm
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
 
-LONGEST_STOP_S = 300.0  # how long a broker attempts a controlled shutdown, as in Kafka 4.1
+MAX_SHUTDOWN_S = 300.0  # how long a broker attempts a controlled shutdown, as in Kafka 4.1
 FETCH_S = 0.2  # the normal lag of a node that follows the quorum
 
 
@@ -20,20 +20,23 @@ class Node(Server):
     follows the quorum.
     """
 
-    # A broker still serves during a controlled shutdown (state 6), and the tool checks for a
+    # A broker still serves during a controlled shutdown, and the tool checks for a
     # shutdown only on the node that it is restarting.
-    healthy_states = (3, 6)
+    healthy_states = (RUNNING, PENDING_CONTROLLED_SHUTDOWN)
 
     def __init__(
         self, world: "World", place: int, nature: BrokerBehaviour, is_broker: bool, is_voter: bool
     ) -> None:
         super().__init__(world, place, nature)
-        self.is_broker, self.is_voter = is_broker, is_voter
+        self.is_broker = is_broker
+        self.is_voter = is_voter
         self.votes = is_voter
         self.left_at: float | None = None  # when it stopped following the quorum, if it did
-        self.lag_since = self.lag_until = 0.0
-        # Until the second time, it presents the metadata from the first time as current.
-        self.stale_metadata_from = self.stale_metadata_until = 0.0
+        self.lag_since = 0.0
+        self.lag_until = 0.0
+        # During this period, the node presents the metadata from its beginning as current.
+        self.stale_metadata_from = 0.0
+        self.stale_metadata_until = 0.0
 
     @property
     def lags(self) -> bool:
@@ -56,11 +59,9 @@ class Node(Server):
     @property
     def metadata_current_until(self) -> float:
         """The time up to which its metadata is current."""
-        return (
-            self.stale_metadata_from
-            if self.hides_stale_metadata
-            else max(self._clock.time - self.behind_s, 0.0)
-        )
+        if self.hides_stale_metadata:
+            return self.stale_metadata_from
+        return max(self._clock.time - self.behind_s, 0.0)
 
     @property
     def is_in_kraft(self) -> bool:
@@ -77,7 +78,7 @@ class Node(Server):
 
         Brokers in ZooKeeper mode keep listing such a node.
         """
-        return self._owner is self.jvms[0]
+        return self._registered_jvm is self.jvms[0]
 
     @property
     def appears_healthy(self) -> bool:
@@ -88,39 +89,50 @@ class Node(Server):
     def is_healthy(self) -> bool:
         """Whether it is healthy, ignoring metadata lag that cannot be detected.
 
-        Lag cannot be detected if the node hides it (see `lie`), or if it has only just begun.
+        Lag cannot be detected if the node hides it (see `serve_stale_metadata`), or if it has
+        only just begun.
         """
         return super().is_healthy and (self.hides_stale_metadata or self.behind_s <= CAUGHT_UP_S)
 
     @property
     def is_only_out_of_sync(self) -> bool:
         """Whether it was never restarted, and is healthy apart from out-of-sync replicas."""
-        follows = self.hides_stale_metadata or self.behind_s <= CAUGHT_UP_S
-        return self._serves and not self.frozen and follows and self.jvm is self.jvms[0]
+        follows_quorum = self.hides_stale_metadata or self.behind_s <= CAUGHT_UP_S
+        return self._serves and not self.frozen and follows_quorum and self.jvm is self.jvms[0]
 
     # Actions on the node
     def terminate(self) -> None:
-        life, nature = self.jvm, self.behaviour
-        if not life.alive or life.is_stop_requested:
+        jvm = self.jvm
+        behaviour = self.behaviour
+        if not jvm.alive or jvm.is_stop_requested:
             return
-        since = life.stop_requested_at = self._clock.time
+        since = jvm.stop_requested_at = self._clock.time
         if self.is_broker:
-            self._step(life, 0, lambda: self._set_state(life, 6))
-            self._step(life, nature.unregisters_after_s, lambda: self._leave(life, since))
+            self._schedule_step(jvm, 0, lambda: self._set_state(jvm, PENDING_CONTROLLED_SHUTDOWN))
+            self._schedule_step(
+                jvm, behaviour.unregisters_after_s, lambda: self._finish_shutdown(jvm, since)
+            )
         else:
-            self._step(life, nature.unregisters_after_s, lambda: self._stop_following(life))
-            self._step(
-                life, nature.unregisters_after_s + nature.exits_after_s, lambda: self._end(life)
+            self._schedule_step(
+                jvm, behaviour.unregisters_after_s, lambda: self._stop_following(jvm)
+            )
+            self._schedule_step(
+                jvm,
+                behaviour.unregisters_after_s + behaviour.exits_after_s,
+                lambda: self._exit(jvm),
             )
 
     def launch(self) -> None:
         if self.alive:
             return
         super().launch()
-        life, nature = self.jvm, self.behaviour
+        jvm = self.jvm
+        behaviour = self.behaviour
         self.votes = False
-        self._step(
-            life, nature.responds_after_s + nature.log_recovery_s, lambda: self._follow(life)
+        self._schedule_step(
+            jvm,
+            behaviour.responds_after_s + behaviour.log_recovery_s,
+            lambda: self._follow_quorum(jvm),
         )
 
     def freeze(self, seconds: float) -> None:
@@ -130,91 +142,102 @@ class Node(Server):
             self.last_disrupted_at = self._clock.time
             self.jvm.frozen_until = self._clock.time + seconds
         if self.frozen:
-            self.left_at = self._clock.time if self.left_at is None else self.left_at
-            self._clock.call_later(seconds + 0.1, lambda: self._follow(self.jvm))
+            if self.left_at is None:
+                self.left_at = self._clock.time
+            self._clock.call_later(seconds + 0.1, lambda: self._follow_quorum(self.jvm))
             self._world.record_state()
 
     def fence(self, seconds: float) -> None:
         """Have the controller fence the broker for a while, as after a late heartbeat."""
-        life = self.jvm
+        jvm = self.jvm
         if self.is_broker and self.registered:
             self.last_disrupted_at = self._clock.time
-            self._unregister(life)
-            self._clock.call_later(seconds, lambda: self._register_again(life))
+            self._unregister(jvm)
+            self._clock.call_later(seconds, lambda: self._register_again(jvm))
 
     def lag(self, seconds: float) -> None:
         """Fall behind on metadata for a while, unless this node leads the quorum."""
         if self._world.controllers.leader is self:
             return
         now = self._clock.time
-        since = now if self.left_at is None else self.left_at
-        self.lag_since = self.lag_since if self.lags else since
+        if not self.lags:
+            self.lag_since = now if self.left_at is None else self.left_at
         self.lag_until = max(self.lag_until, now + seconds)
         self._clock.call_later(CAUGHT_UP_S + 0.01, self._world.record_state)
 
     def fall_out_of_sync(self, seconds: float) -> None:
         """Drop out of the ISRs for a while, as a slow follower does."""
-        life = self.jvm
+        jvm = self.jvm
         if self.is_broker and self.registered:
             self.last_disrupted_at = self._clock.time
-            self.caught_up = self.in_sync = False
-            self._step(life, seconds, lambda: self._catch_up(life))
+            self.caught_up = False
+            self.in_sync = False
+            self._schedule_step(jvm, seconds, lambda: self._catch_up(jvm))
 
     def serve_stale_metadata(self, seconds: float) -> None:
         """Keep responding with the current metadata for a while, and appear to be caught up."""
         now = self._clock.time
-        self.stale_metadata_from, self.stale_metadata_until = now, now + seconds
+        self.stale_metadata_from = now
+        self.stale_metadata_until = now + seconds
 
-    def _follow(self, life: SimulatedJvm) -> None:
-        if life is self.jvm and life.alive and not life.is_stop_requested and not self.frozen:
+    def _follow_quorum(self, jvm: SimulatedJvm) -> None:
+        if jvm is self.jvm and jvm.alive and not jvm.is_stop_requested and not self.frozen:
             self.votes = self.is_voter
             if self.lags and self.left_at is not None:  # it has not caught up since it left
                 self.lag_since = self.left_at
             self.left_at = None
             if not self.is_broker:
-                self._join(life)
+                self._join(jvm)
             self._world.record_state()
 
-    def _join(self, life: SimulatedJvm) -> None:
+    def _join(self, jvm: SimulatedJvm) -> None:
         """Make a dedicated controller a member, which it is as soon as it follows the quorum."""
-        self.czxid, self._owner = self._world.next_czxid(), life
-        life.is_responding, life.state = True, 3
-        life.registered_at = life.registered_at or self._clock.time
-        self.caught_up = self.in_sync = True
+        self.czxid = self._world.next_czxid()
+        self._registered_jvm = jvm
+        jvm.is_responding = True
+        jvm.state = RUNNING
+        jvm.registered_at = jvm.registered_at or self._clock.time
+        self.caught_up = True
+        self.in_sync = True
 
-    def _register(self, life: SimulatedJvm) -> None:
+    def _register(self, jvm: SimulatedJvm) -> None:
         if self.is_broker:
-            super()._register(life)
+            super()._register(jvm)
 
-    def _take_registration(self, life: SimulatedJvm) -> None:
-        super()._take_registration(life)
+    def _take_registration(self, jvm: SimulatedJvm) -> None:
+        super()._take_registration(jvm)
         self._clock.call_later(self.behaviour.coordinator_load_s + 0.01, self._world.record_state)
 
-    def _register_again(self, life: SimulatedJvm) -> None:
+    def _register_again(self, jvm: SimulatedJvm) -> None:
         if self.is_broker:
-            super()._register_again(life)
+            super()._register_again(jvm)
 
-    def _stop_following(self, life: SimulatedJvm) -> None:
-        self.votes = life.is_responding = False
+    def _stop_following(self, jvm: SimulatedJvm) -> None:
+        self.votes = False
+        jvm.is_responding = False
         if self.left_at is None:
             self.left_at = self._clock.time
-        if not self.is_broker and self._owner is life:
+        if not self.is_broker and self._registered_jvm is jvm:
             self.czxid = None
             self.caught_up = False
 
-    def _leave(self, life: SimulatedJvm, since: float) -> None:
+    def _finish_shutdown(self, jvm: SimulatedJvm, since: float) -> None:
         """Complete a controlled shutdown: the broker is fenced, and then exits.
 
         It waits while the quorum is unavailable or another broker lags.
         """
-        if not self._world.can_finish_shutdown(self) and self._clock.time - since < LONGEST_STOP_S:
-            self._step(life, 1.0, lambda: self._leave(life, since))
+        if not self._world.can_finish_shutdown(self) and self._clock.time - since < MAX_SHUTDOWN_S:
+            self._schedule_step(jvm, 1.0, lambda: self._finish_shutdown(jvm, since))
             return
-        self._unregister(life)
-        silent = self.behaviour.stops_responding_after_s
-        self._step(life, silent, lambda: setattr(life, "is_responding", False))
-        self._step(life, silent + self.behaviour.exits_after_s, lambda: self._end_cleanly(life))
+        self._unregister(jvm)
+        unresponsive_after_s = self.behaviour.stops_responding_after_s
+        self._schedule_step(jvm, unresponsive_after_s, lambda: self._stop_responding(jvm))
+        self._schedule_step(
+            jvm,
+            unresponsive_after_s + self.behaviour.exits_after_s,
+            lambda: self._exit_cleanly(jvm),
+        )
 
-    def _end(self, life: SimulatedJvm) -> None:
-        self._stop_following(life)
-        super()._end(life)
+    def _exit(self, jvm: SimulatedJvm) -> None:
+        self._stop_following(jvm)
+        super()._exit(jvm)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class SimulatedOffsets(BrokerOffsets):
-    """The `OffsetSource` of a world. The tool's own code still chooses the address to ask."""
+    """The `OffsetSource` of a world. The tool's own code still chooses the address to query."""
 
     def __init__(self, brokers: Brokers, world: "World") -> None:
         super().__init__(brokers)
@@ -48,7 +48,7 @@ class SimulatedOffsets(BrokerOffsets):
         self, broker_id: int, partitions: Collection[PartitionId], timeout: float
     ) -> dict[PartitionId, int]:
         with self._client.open(self._address_of(broker_id), timeout) as server:
-            if all(partition.topic == "topic" for partition in partitions):  # it has no clients
+            if all(partition.topic == "topic" for partition in partitions):  # no client uses it
                 offset = self._world.high_watermark_of(server)
                 return {} if offset is None else dict.fromkeys(partitions, offset)
             logs = self._clients_now().logs

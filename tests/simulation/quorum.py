@@ -11,28 +11,30 @@ from tests.support.strict import StrictAttributes
 if TYPE_CHECKING:
     from tests.simulation.world import World
 
-RESIGNS_S = 3.0  # how long a leader without a majority takes to resign
+RESIGN_AFTER_S = 3.0  # how long a leader without a majority takes to resign
 CONTROLLER_PORT_BASE = 9100  # a controller's port is this plus its id
-RECORD_S = 0.5  # the interval between the records that the leader writes
+RECORD_INTERVAL_S = 0.5  # the interval between the records that the leader writes
 FIRST_FETCH_S = 0.5  # the time from an election until the other nodes first fetch
 
 
-_replica = lru_cache(1024)(QuorumReplica)
+_cached_replica = lru_cache(1024)(QuorumReplica)
 
 
 class Controllers(StrictAttributes):
     """The voters. ``history`` records which of them were caught up, and since when."""
 
     def __init__(self, world: "World", voters: list[Node]) -> None:
-        self._world, self._clock = world, world.clock
+        self._world = world
+        self._clock = world.clock
         self.voters = voters
         self.leader: Node | None = voters[0]
         self.epoch = 1
         self.cut_until = 0.0  # the voters cannot reach each other until then
         self._elected_at = 0.0
-        self._is_electing = self._is_resigning = False
+        self._is_electing = False
+        self._is_resigning = False
         self.history: list[tuple[float, frozenset[int]]] = [
-            (0.0, frozenset(one.id for one in voters))
+            (0.0, frozenset(node.id for node in voters))
         ]
 
     @property
@@ -41,8 +43,8 @@ class Controllers(StrictAttributes):
 
     @property
     def has_majority(self) -> bool:
-        able = [one for one in self.voters if self._is_available(one)]
-        return len(able) >= self.majority and self.cut_until <= self._clock.time
+        available = [node for node in self.voters if self._is_available(node)]
+        return len(available) >= self.majority and self.cut_until <= self._clock.time
 
     @property
     def can_commit(self) -> bool:
@@ -54,23 +56,23 @@ class Controllers(StrictAttributes):
     def is_healthy(self) -> bool:
         """Whether the quorum is healthy, as far as its leader can have noticed yet."""
         return self.leader is not None and all(
-            self._was_recently_available(one) for one in self.voters
+            self._was_recently_available(node) for node in self.voters
         )
 
-    def _was_recently_available(self, one: Node) -> bool:
-        return self._is_available(one) or one.behind_s <= CAUGHT_UP_S
+    def _was_recently_available(self, node: Node) -> bool:
+        return self._is_available(node) or node.behind_s <= CAUGHT_UP_S
 
-    def _is_available(self, one: Node) -> bool:
-        lags = one.lags and one is not self.leader
-        return one.alive and one.votes and not one.frozen and not lags
+    def _is_available(self, node: Node) -> bool:
+        lags = node.lags and node is not self.leader
+        return node.alive and node.votes and not node.frozen and not lags
 
     def record_changes(self) -> None:
         """Record changes to the voters, and schedule an election or a resignation if needed."""
-        able = frozenset(one.id for one in self.voters if self._is_available(one))
+        available = frozenset(node.id for node in self.voters if self._is_available(node))
         if self.cut_until > self._clock.time:
-            able = frozenset()
-        if self.history[-1][1] != able:
-            self.history.append((self._clock.time, able))
+            available = frozenset()
+        if self.history[-1][1] != available:
+            self.history.append((self._clock.time, available))
             self._clock.call_later(CAUGHT_UP_S + 0.01, self._world.record_state)
         if self.leader is not None and not self._is_available(self.leader):
             self.leader = None
@@ -79,20 +81,20 @@ class Controllers(StrictAttributes):
             self._clock.call_later(self._world.schedule.election_s, self._elect)
         if self.leader is not None and not self.has_majority and not self._is_resigning:
             self._is_resigning = True
-            self._clock.call_later(RESIGNS_S, self._resign)
+            self._clock.call_later(RESIGN_AFTER_S, self._resign)
 
     def were_caught_up(self, since: float, until: float) -> list[frozenset[int]]:
-        ends = [at for at, _ in self.history[1:]] + [FOREVER]
+        end_times = [at for at, _ in self.history[1:]] + [FOREVER]
         return [
             ids
-            for (at, ids), end in zip(self.history, ends, strict=True)
-            if at <= until and end >= since
+            for (at, ids), ended_at in zip(self.history, end_times, strict=True)
+            if at <= until and ended_at >= since
         ]
 
     def _elect(self) -> None:
         self._is_electing = False
         if self.has_majority:
-            self.leader = next(one for one in self.voters if self._is_available(one))
+            self.leader = next(node for node in self.voters if self._is_available(node))
             self.epoch += 1
             self._elected_at = self._clock.time
             self._world.record_state()
@@ -109,10 +111,10 @@ class Controllers(StrictAttributes):
     def describe(self) -> Quorum:
         """Return the quorum as its leader describes it."""
         assert self.leader is not None
-        voters = tuple(self._replica(one, self._behind(one)) for one in self.voters)
-        observers = tuple(self._observer(one) for one in self._world.nodes if not one.is_voter)
-        hosts = tuple((one.id, self._world.name_of(one.id)) for one in self.voters)
-        ports = tuple((one.id, CONTROLLER_PORT_BASE + one.id) for one in self.voters)
+        voters = tuple(self._replica(node, self._voter_lag_s(node)) for node in self.voters)
+        observers = tuple(self._observer(node) for node in self._world.nodes if not node.is_voter)
+        hosts = tuple((node.id, self._world.name_of(node.id)) for node in self.voters)
+        ports = tuple((node.id, CONTROLLER_PORT_BASE + node.id) for node in self.voters)
         return Quorum(self.leader.id, self.epoch, voters, observers, hosts, ports)
 
     def _observer(self, node: Node) -> QuorumReplica:
@@ -121,23 +123,24 @@ class Controllers(StrictAttributes):
             FETCH_S if node.hides_stale_metadata else self._reported_lag_s(node, node.behind_s),
         )
 
-    def _replica(self, node: Node, behind: float | None) -> QuorumReplica:
-        if behind is None:
-            return QuorumReplica(node.id, None)
+    def _replica(self, node: Node, lag_s: float | None) -> QuorumReplica:
+        if lag_s is None:
+            return QuorumReplica(node.id, behind_s=None)
         pause = self._world.background.pause(node.id, self._clock.time)
         if pause and node is not self.leader:
-            behind = max(behind, self._clock.time - pause[0] + FETCH_S)
-        return _replica(node.id, behind, int((self._clock.time - behind) / RECORD_S))
+            lag_s = max(lag_s, self._clock.time - pause[0] + FETCH_S)
+        log_end = int((self._clock.time - lag_s) / RECORD_INTERVAL_S)
+        return _cached_replica(node.id, lag_s, log_end)
 
-    def _behind(self, voter: Node) -> float | None:
+    def _voter_lag_s(self, voter: Node) -> float | None:
         if voter is self.leader:
             return 0.0
-        behind = voter.behind_s
+        lag_s = voter.behind_s
         if self.cut_until > self._clock.time:
-            behind = max(behind, self._clock.time - self.history[-1][0])
-        return self._reported_lag_s(voter, behind)
+            lag_s = max(lag_s, self._clock.time - self.history[-1][0])
+        return self._reported_lag_s(voter, lag_s)
 
-    def _reported_lag_s(self, node: Node, behind: float) -> float | None:
+    def _reported_lag_s(self, node: Node, lag_s: float) -> float | None:
         """Return a node's lag (s), or None if it has not fetched from this leader yet."""
         since_election = self._clock.time - self._elected_at
-        return None if behind > since_election or since_election < FIRST_FETCH_S else behind
+        return None if lag_s > since_election or since_election < FIRST_FETCH_S else lag_s

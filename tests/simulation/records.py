@@ -1,4 +1,4 @@
-"""The true state at each command and at the end of the run, for checking the tool's promises."""
+"""The true state at each command and at the end of the run, for checking the invariants."""
 
 from dataclasses import dataclass
 
@@ -16,9 +16,8 @@ class SentCommand:
     read_at: float = 0.0  # when the tool last read this broker
     signalled: bool = False
     lock_confirmed_at: float = 0.0  # when the lock was last confirmed to be ours
-    lock_lost_between: tuple[float, float] | None = (
-        None  # the lock was lost between these times, if at all
-    )
+    # The lock was lost at some point between these two times. None means that it never was.
+    lock_lost_between: tuple[float, float] | None = None
     report_on_disk: Progress | None = None  # the content of the report file
     runs_until: float = 0.0
     is_visible_on_host: bool = True  # the host can report whether the command is still running
@@ -37,12 +36,9 @@ class SentCommand:
 
 @dataclass(slots=True)
 class RunResult:
-    """How a run ended, and the true state at that time and a while later.
+    """How a run ended, and the true state at that time and a while later."""
 
-    ``status`` is the exit code, or None if the tool was killed.
-    """
-
-    exit_code: int | None
+    exit_code: int | None  # None if the tool was killed
     at: float
     up_at_exit: frozenset[int]  # brokers whose JVM is alive and registered
     registered: frozenset[int]  # brokers that are registered, even if their JVM has exited

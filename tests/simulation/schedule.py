@@ -13,46 +13,42 @@ class CompactRepr:
     """A dataclass mixin whose repr omits default values, to keep counterexamples readable."""
 
     def __repr__(self) -> str:
-        this: Any = self
-        usual = type(this)()
-        names = [one.name for one in fields(this)]
-        shown = [name for name in names if getattr(this, name) != getattr(usual, name)]
-        values = ", ".join(f"{name}={getattr(this, name)!r}" for name in shown)
+        instance: Any = self
+        defaults = type(instance)()
+        names = [field.name for field in fields(instance)]
+        changed = [name for name in names if getattr(instance, name) != getattr(defaults, name)]
+        values = ", ".join(f"{name}={getattr(instance, name)!r}" for name in changed)
         return f"{type(self).__name__}({values})"
 
 
-# Which nodes on a machine a stop command stops. A "stranger" is a node of another cluster.
-OWN_NODE, ALL_NODES, OTHER_NODE, FOREIGN_NODE = "its own", "all", "another", "a stranger"
-OWN_AND_FOREIGN_NODE = "its own and a stranger"
+# Which nodes on a machine a stop command stops. A foreign node belongs to another cluster.
+OWN_NODE = "own node"
+ALL_NODES = "all nodes"
+OTHER_NODE = "other node"
+FOREIGN_NODE = "foreign node"
+OWN_AND_FOREIGN_NODE = "own and foreign node"
 
 
 @dataclass(frozen=True, repr=False)
 class CommandBehaviour(CompactRepr):
-    """The behaviour of one stop or start command. Times are in seconds.
+    """The behaviour of one stop or start command. Times are measured from when it is sent."""
 
-    - ``works``, ``effect``: whether the command takes effect, and after how long.
-    - ``returns``, ``status``: when it exits, and its exit code.
-    - ``kills``: when it kills whichever process is running by then and exits, as some scripts do.
-      The process dies ``lag`` seconds later.
-    - ``told``: whether the host can report that the command is still running.
-    - ``breaks``: the connection breaks after 1 s. The command keeps running.
-    - ``heard``: if false, the connection is lost silently. The command keeps running.
-    - ``says``, ``warns``: what it prints on stdout and on stderr.
-    - ``ends``: which nodes on the machine a stop command stops.
-    """
-
-    takes_effect: bool | None = None  # by default it does, but see `__post_init__`
+    # None is treated as True. A command with a non-zero exit code must set this explicitly.
+    takes_effect: bool | None = None
     effect_after_s: float = 0.0
-    exits_after_s: float | None = 0.1  # None: it hangs
+    exits_after_s: float | None = 0.1  # None means that the command hangs
     exit_code: int = 0
+    # When the command kills whichever process is running by then and exits, as some scripts do.
     kills_after_s: float | None = None
-    kill_delay_s: float = 0.0
-    is_visible_on_host: bool = True
+    kill_delay_s: float = 0.0  # how long the killed process takes to exit
+    is_visible_on_host: bool = True  # the host can report whether the command is still running
+    # If false, the connection is lost silently, and the command keeps running.
     result_arrives: bool = True
+    # If true, the connection breaks after 1 s, and the command keeps running.
     connection_breaks: bool = False
     stdout: str = ""
     stderr: str = ""
-    stops_nodes: str = OWN_NODE
+    stops_nodes: str = OWN_NODE  # which nodes on the machine a stop command stops
 
     def __post_init__(self) -> None:
         if self.exit_code and self.takes_effect is None:
@@ -65,11 +61,9 @@ class CommandBehaviour(CompactRepr):
     @property
     def duration_s(self) -> float:
         """How long (s) the command runs."""
-        return (
-            FOREVER
-            if self.exits_after_s is None
-            else max(self.exits_after_s, self.kills_after_s or 0.0)
-        )
+        if self.exits_after_s is None:
+            return FOREVER
+        return max(self.exits_after_s, self.kills_after_s or 0.0)
 
     @property
     def may_kill_for_s(self) -> float:
@@ -78,8 +72,10 @@ class CommandBehaviour(CompactRepr):
 
 
 def every_attempt(start: CommandBehaviour) -> tuple[CommandBehaviour, ...]:
-    """Return ``start_attempts`` that outlast the retries. A single failed start is retried, and the
-    roll then succeeds."""
+    """Return ``start_attempts`` in which every retry behaves like ``start``.
+
+    After a single failed start, the tool would retry and the roll would succeed.
+    """
     return (start,) * 40
 
 
@@ -108,69 +104,67 @@ class BrokerBehaviour(CompactRepr):
     unit_counts_restarts: bool = True  # systemd 235 and newer counts automatic restarts (NRestarts)
     # The error that each crashed JVM logs. It is permanent, so another start does not help.
     logged_error: str = ""
-    config_error: str = (
-        ""  # the error from Kafka's own configuration check once the broker is stopped
-    )
+    # The error that Kafka's own configuration check reports once the broker is stopped.
+    config_error: str = ""
     uses_openrc: bool = False  # OpenRC manages the broker, and gives up on stopping it
     needs_zookeeper: bool = False  # it exits if it cannot register within SESSION_S of its launch
     stop: CommandBehaviour = CommandBehaviour(exits_after_s=3.0)
     start_attempts: tuple[CommandBehaviour, ...] = ()  # the first start commands; later ones work
     clock_jump_s: float = 0.0  # how far the host's clock jumps forward before each launch
     is_process_visible: bool = True  # whether ps shows the process
-    # How long its proxy caches responses, if the cache cannot be cleared.
+    # How long the broker's JMXProxy caches responses, if the cache cannot be cleared.
     metrics_cache_s: float | None = None
     response_time_s: float = 0.0  # how long one reading takes
     coordinator_load_s: float = 0.0  # how long its coordinators load once it is a member (KRaft)
     process_search_s: float = 0.0  # how long the host takes to search for its process (KRaft)
     # The JVM names its threads, so the host can detect a controlled shutdown. Java 8 does not.
     names_threads: bool = True
-    guard_survives_logout: bool = (
-        True  # the host lets the guard keep running after the tool disconnects
-    )
-    start_is_restart: bool = (
-        False  # the start command restarts a running broker, like `systemctl restart`
-    )
-    # Its unit stays active after the process exits on its own, so a start does nothing.
+    # The host lets the guard keep running after the tool disconnects.
+    guard_survives_logout: bool = True
+    # The start command restarts a running broker, like `systemctl restart`.
+    start_is_restart: bool = False
+    # The systemd unit stays active after the process exits on its own, so a start does nothing.
     unit_remains_active: bool = False
 
 
-ZOOKEEPER, KRAFT = "zookeeper", "kraft"
+ZOOKEEPER = "zookeeper"
+KRAFT = "kraft"
 
 
 class FaultKind(Enum):
     """The kinds of fault, including actions by another user."""
 
-    CRASHES = "dies"
-    FREEZES = "freezes"
-    RESTARTED_EXTERNALLY = "is restarted by somebody else"
-    STARTED_EXTERNALLY = "is told to start by somebody else"
-    SSH_REFUSED = "its host does not let us in"
-    SSH_TIMES_OUT = "its host does not respond"
-    SSH_CUT = "its connections break"
-    HOST_QUERY_LOST = "the next question to its host gets no answer"
-    THREADS_EXHAUSTED = "the system has no more threads for the tool"
-    TOOL_SUSPENDED = "the tool stands still, and its clock does not"
-    REPORT_WRITE_BLOCKS = "the tool is held up when it writes its report the next time"
-    PROXY_STALE = "its proxy answers out of its cache and pretends otherwise"
-    PROXY_GARBAGE = "its proxy answers nonsense"
-    PROXY_DOWN = "its proxy is down"
-    ZOOKEEPER_DOWN = "ZooKeeper is away"
-    REGISTRY_UNREACHABLE = "ZooKeeper is away for us"
-    ALL_SESSIONS_EXPIRE = "all sessions are lost"
-    LOCK_SESSION_EXPIRES = "our session is lost"
-    LOCK_STOLEN = "our session is lost and another run takes the lock"
-    CHECK_COMMAND_FAILS = "the command of --check-command says no"
-    # KRaft only. For voter faults, `Fault.broker` is an index into the voters.
-    VOTER_CRASHES = "a voter dies"
+    CRASHES = "the node crashes"
+    FREEZES = "the node freezes"
+    RESTARTED_EXTERNALLY = "another user restarts the node"
+    STARTED_EXTERNALLY = "another user starts the node"
+    SSH_REFUSED = "the host refuses SSH connections"
+    SSH_TIMES_OUT = "SSH connections to the host time out"
+    SSH_CUT = "open SSH connections to the host break"
+    HOST_QUERY_LOST = "the next query to the host gets no response"
+    THREADS_EXHAUSTED = "the tool cannot start new threads"
+    TOOL_SUSPENDED = "the tool is suspended while its clock keeps running"
+    REPORT_WRITE_BLOCKS = "the next write of the report file blocks"
+    PROXY_STALE = "the metrics proxy presents cached values as fresh"
+    PROXY_GARBAGE = "the metrics proxy sends malformed responses"
+    PROXY_DOWN = "the metrics proxy is down"
+    ZOOKEEPER_DOWN = "ZooKeeper is down"
+    REGISTRY_UNREACHABLE = "the registry is up, but the tool cannot reach it"
+    ALL_SESSIONS_EXPIRE = "the sessions of the tool and of all brokers expire"
+    LOCK_SESSION_EXPIRES = "the lock's session expires"
+    LOCK_STOLEN = "the lock's session expires and another run takes the lock"
+    CHECK_COMMAND_FAILS = "--check-command fails"
+    # KRaft only. For voter faults, `Fault.node_index` is an index into the voters.
+    VOTER_CRASHES = "a voter crashes"
     VOTER_FREEZES = "a voter freezes"
     VOTER_LAGS = "a voter lags"
     QUORUM_LOST = "the quorum has no majority"
-    FENCED = "it is fenced again"
-    METADATA_LAGS = "its metadata lag"
-    HIDDEN_STALE_METADATA = "it answers with old metadata and says that it is caught up"
-    METADATA_UNREADABLE = "the metadata of the partitions cannot be read"
-    DUPLICATE_PROCESS = "its host shows two processes"
-    OUT_OF_SYNC = "its replicas fall out of sync"
+    FENCED = "the broker is fenced"
+    METADATA_LAGS = "the node's metadata lags"
+    HIDDEN_STALE_METADATA = "the broker serves stale metadata but appears caught up"
+    METADATA_UNREADABLE = "the partition metadata cannot be read"
+    DUPLICATE_PROCESS = "two processes on the host look like the node"
+    OUT_OF_SYNC = "the broker's replicas drop out of the ISR"
 
     def __repr__(self) -> str:
         return str(self)  # so that a printed schedule is valid Python
@@ -178,9 +172,10 @@ class FaultKind(Enum):
 
 @dataclass(frozen=True, repr=False)
 class Fault(CompactRepr):
-    """A fault that occurs ``at`` seconds after stop number ``stop`` (0 is the start of the run).
+    """A fault that occurs ``delay_s`` after stop command number ``after_stop``.
 
-    ``broker`` is an index into the world's nodes. None selects the broker that was stopped last.
+    With ``after_stop=0``, the delay is measured from the start of the run. ``node_index`` is an
+    index into the world's nodes, and None selects the node that was stopped last.
     """
 
     kind: FaultKind = FaultKind.CRASHES
@@ -192,7 +187,7 @@ class Fault(CompactRepr):
 
 @dataclass(frozen=True, repr=False)
 class Signal(CompactRepr):
-    """A signal that is sent to the tool. With ``kill``, it is SIGKILL."""
+    """A signal that is sent to the tool, timed like a `Fault`. With ``kill``, it is SIGKILL."""
 
     after_stop: int = 0
     delay_s: float = 0.0
@@ -204,8 +199,8 @@ class Signal(CompactRepr):
 class TaskBehaviour(CompactRepr):
     """The behaviour of a task: how long it takes, and whether it fails.
 
-    With ``on_host``, it is the command of --while-stopped. With ``boots``, it is --reboot, after
-    which the host's unit may or may not start the broker.
+    With ``on_host``, it is the command of --while-stopped. With ``reboots``, it is --reboot,
+    after which the host's unit may or may not start the broker.
     """
 
     duration_s: float = 0.0
@@ -216,18 +211,15 @@ class TaskBehaviour(CompactRepr):
 
 @dataclass(frozen=True, repr=False)
 class Operator(CompactRepr):
-    """The operator at the terminal, and how they pace the run (see `Pace`).
-
-    ``answers`` is their reply to the prompt after the canaries, or None if the run cannot prompt.
-    ``thinks`` is how long (s) they take to reply. ``window`` (s) is measured from the start of the
-    run. ``holds`` lists presses of the p key, each as (number of stops, seconds after that stop).
-    """
+    """The operator at the terminal, and how they pace the run (see `Pace`)."""
 
     canary: int = 0
+    # The reply to the prompt after the canaries, or None if the run cannot prompt.
     confirms: bool | None = True
     reply_delay_s: float = 0.0
     pause_s: float = 0.0
-    window_s: float | None = None
+    window_s: float | None = None  # the maintenance window, measured from the start of the run
+    # Presses of the p key, each as (number of stops, seconds after that stop).
     pause_key_presses: tuple[tuple[int, float], ...] = ()
 
 
@@ -240,13 +232,13 @@ class BackgroundLoad(CompactRepr):
 
     seed: int = 0
     isr_blip_every_s: float = 0.0  # a follower leaves the ISR of one partition for 5 to 15 s
-    same_partition: bool = False
+    same_partition: bool = False  # every blip affects the same partition
     gc_pause_every_s: float = 0.0  # each broker pauses for 1 to 4 s
     reassignment_every_s: float = 0.0  # a reassignment of 1 to 5 s
     new_topic_every_s: float = 0.0  # a topic is created, and soon deleted
     tool_stall_every_s: float = 0.0  # the tool's process is suspended for up to 3 s
-    round_trip_s: float = 0.0  # to every node and host; listeners have TLS and SCRAM
-    metadata_decoding_s: float = 0.0  # to transfer and decode the metadata of all partitions
+    round_trip_s: float = 0.0  # the latency to every node and host; listeners have TLS and SCRAM
+    metadata_decoding_s: float = 0.0  # the time to transfer and decode all partition metadata
     catch_up_s: float = 0.0  # how long the first ``big_brokers`` take to catch up after a restart
     big_brokers: int = 2
     behind_at_first: bool = False  # the first broker is catching up when the run begins
@@ -272,12 +264,12 @@ class Schedule(CompactRepr):
     # The metrics come from Prometheus exporters, so only the hosts can identify the processes.
     uses_exporters: bool = False
     registry: str = ZOOKEEPER
-    has_usable_listener: bool = False  # with ZooKeeper, its brokers have a listener that we can use
+    has_usable_listener: bool = False  # with ZooKeeper, the tool can also use the Kafka protocol
     # KRaft only. ``roles`` selects the nodes in the plan. With ``combined``, the first brokers are
     # the voters. ``controllers`` overrides the default behaviour of the dedicated controllers.
     roles: str = "brokers"
     combined: bool = False
-    migrates: bool = False  # its brokers are in ZooKeeper mode until they are started again
+    migrates: bool = False  # the brokers are in ZooKeeper mode until they are restarted
     controllers: tuple[BrokerBehaviour, ...] = ()
     controllers_first: bool = True
     operator: Operator = Operator()
@@ -290,7 +282,7 @@ class Schedule(CompactRepr):
     background_load: BackgroundLoad = BackgroundLoad()
     isr_grace_s: float = 0.0
     accepted_topics: tuple[str, ...] = ()
-    voters: int = 3  # fewer are restarted with --allow-downtime
+    voters: int = 3  # a quorum of fewer than three is restarted with --allow-downtime
     has_clients: bool = False  # applications use the cluster, see ``clients.py``
     locked_out: tuple[int, ...] = ()  # the ids of brokers that reject clients after a restart
     has_mixed_workload: bool = False  # many more applications, see ``workloads.py``

@@ -12,6 +12,12 @@ if TYPE_CHECKING:
 
 SESSION_S = 18.0  # Kafka's zookeeper.session.timeout.ms
 
+# Values of Kafka's BrokerState metric
+STARTING = 1
+RECOVERY = 2
+RUNNING = 3
+PENDING_CONTROLLED_SHUTDOWN = 6
+
 
 @dataclass(eq=False, slots=True)
 class SimulatedJvm:
@@ -28,9 +34,7 @@ class SimulatedJvm:
     registered_at: float | None = None  # when it first registered
     killed_by_tool: bool = False  # one of the tool's commands killed it as its last step
     exited_at: float | None = None
-    wrote_clean_shutdown_file: bool = (
-        False  # it left the clean shutdown marker in its log directories
-    )
+    wrote_clean_shutdown_file: bool = False
     boot: int = 0  # the boot of the host during which it started
 
     @property
@@ -41,29 +45,38 @@ class SimulatedJvm:
 class Server(StrictAttributes):
     """The true state of a broker: its JVMs, its registration, and whether it has caught up."""
 
-    healthy_states: tuple[int, ...] = (3,)  # the broker states in which it appears healthy
-    is_broker, is_voter = True, False
-    is_in_kraft = was_never_in_kraft = False
+    healthy_states: tuple[int, ...] = (RUNNING,)  # the broker states in which it appears healthy
+    is_broker = True
+    is_voter = False
+    is_in_kraft = False
+    was_never_in_kraft = False
 
     def __init__(self, world: "World", place: int, nature: BrokerBehaviour) -> None:
         self.id = place + 1
         self.behaviour = nature
         self._world = world
         self._clock = world.clock
-        born = self._clock.time - 5000 - place
+        started_at = self._clock.time - 5000 - place
         self.jvms = [
-            SimulatedJvm(100 * self.id, born, round(born * 1000), True, True, 3, registered_at=0.0)
+            SimulatedJvm(
+                pid=100 * self.id,
+                started_at=started_at,
+                start_ms=round(started_at * 1000),
+                is_responding=True,
+                state=RUNNING,
+                registered_at=0.0,
+            )
         ]
+        # The ZooKeeper transaction id of its registration, or None while it is not registered.
         self.czxid: int | None = world.next_czxid()
-        self._owner = self.jvm
+        self._registered_jvm = self.jvm
         self.should_run = True  # the service manager on the host wants it to run
         self.boots = 0  # how often the tool rebooted its host
         self.restarts = 0  # how often its supervisor restarted it since the last start command
         self.caught_up = True
-        self.in_sync = True  # as far as the others have noticed
-        self.version = self.installed_version = (
-            ""  # the running and installed Kafka versions, if known
-        )
+        self.in_sync = True  # whether the cluster's metadata lists it in the ISRs
+        self.version = ""  # the running Kafka version, if known
+        self.installed_version = ""
         self.last_disrupted_at = 0.0  # when something other than the tool last disrupted it
         self.was_started_externally = False  # another user's start command launched a process
 
@@ -81,14 +94,15 @@ class Server(StrictAttributes):
 
     @property
     def has_open_port(self) -> bool:
-        return self.jvm.is_responding and self.jvm.state in (3, 6)
+        return self.jvm.is_responding and self.jvm.state in (RUNNING, PENDING_CONTROLLED_SHUTDOWN)
 
     @property
     def is_loading_coordinators(self) -> bool:
         """Whether its coordinators are loading, as they do for a while after it registers."""
-        at = self.jvm.registered_at
+        registered_at = self.jvm.registered_at
         return self.alive and (
-            at is None or self._clock.time < at + self.behaviour.coordinator_load_s
+            registered_at is None
+            or self._clock.time < registered_at + self.behaviour.coordinator_load_s
         )
 
     @property
@@ -99,7 +113,7 @@ class Server(StrictAttributes):
     @property
     def registered(self) -> bool:
         """Whether the running JVM is the one that is registered."""
-        return self.alive and self.czxid is not None and self._owner is self.jvm
+        return self.alive and self.czxid is not None and self._registered_jvm is self.jvm
 
     @property
     def _serves(self) -> bool:
@@ -115,77 +129,72 @@ class Server(StrictAttributes):
     # Actions on the broker
     def terminate(self) -> None:
         """Handle SIGTERM by starting a controlled shutdown."""
-        life, nature = self.jvm, self.behaviour
-        if not life.alive or life.is_stop_requested:
+        jvm = self.jvm
+        behaviour = self.behaviour
+        if not jvm.alive or jvm.is_stop_requested:
             return
-        life.stop_requested_at = self._clock.time
-        self._step(life, 0, lambda: self._set_state(life, 6))
-        self._step(life, nature.unregisters_after_s, lambda: self._unregister(life))
-        self._step(
-            life,
-            nature.unregisters_after_s + nature.stops_responding_after_s,
-            lambda: setattr(life, "is_responding", False),
-        )
-        self._step(
-            life,
-            nature.unregisters_after_s + nature.stops_responding_after_s + nature.exits_after_s,
-            lambda: self._end_cleanly(life),
-        )
+        jvm.stop_requested_at = self._clock.time
+        self._schedule_step(jvm, 0, lambda: self._set_state(jvm, PENDING_CONTROLLED_SHUTDOWN))
+        self._schedule_step(jvm, behaviour.unregisters_after_s, lambda: self._unregister(jvm))
+        unresponsive_after_s = behaviour.unregisters_after_s + behaviour.stops_responding_after_s
+        self._schedule_step(jvm, unresponsive_after_s, lambda: self._stop_responding(jvm))
+        exited_after_s = unresponsive_after_s + behaviour.exits_after_s
+        self._schedule_step(jvm, exited_after_s, lambda: self._exit_cleanly(jvm))
 
     def crash(self, life: SimulatedJvm) -> None:
         """Crash the JVM. The broker stays registered until its session times out."""
         if not life.alive:
             return
         self.last_disrupted_at = self._clock.time
-        self._end(life)
+        self._exit(life)
         if self.should_run and self.behaviour.restarts_on_crash:
-            self._clock.call_later(self.behaviour.restart_delay_s, self._launch_if_wanted)
+            self._clock.call_later(self.behaviour.restart_delay_s, self._auto_restart)
 
     def freeze(self, seconds: float) -> None:
-        life = self.jvm
-        if not life.alive:
+        jvm = self.jvm
+        if not jvm.alive:
             return
         self.last_disrupted_at = self._clock.time
-        life.frozen_until = self._clock.time + seconds
-        if seconds > self._world.session_s and self._owner is life:
-            self._clock.call_later(self._world.session_s, lambda: self._unregister(life))
-            self._clock.call_later(seconds + 1, lambda: self._register_again(life))
+        jvm.frozen_until = self._clock.time + seconds
+        if seconds > self._world.session_s and self._registered_jvm is jvm:
+            self._clock.call_later(self._world.session_s, lambda: self._unregister(jvm))
+            self._clock.call_later(seconds + 1, lambda: self._register_again(jvm))
 
     def launch(self) -> None:
         """Start a new JVM, unless one is already running."""
         if self.alive:
             return
-        self.should_run, self.restarts = True, 0
-        shown = self._clock.time + self.behaviour.clock_jump_s * len(self.jvms)
-        life = SimulatedJvm(
-            self.jvm.pid + 1, self._clock.time, round(shown * 1000), boot=self.boots
+        self.should_run = True
+        self.restarts = 0
+        host_time = self._clock.time + self.behaviour.clock_jump_s * len(self.jvms)
+        jvm = SimulatedJvm(
+            pid=self.jvm.pid + 1,
+            started_at=self._clock.time,
+            start_ms=round(host_time * 1000),
+            boot=self.boots,
         )
-        self.jvms.append(life)
-        nature, number = self.behaviour, len(self.jvms) - 2
-        self._step(life, nature.responds_after_s, lambda: setattr(life, "is_responding", True))
-        self._step(
-            life,
-            nature.responds_after_s + nature.log_recovery_s / 2,
-            lambda: self._set_state(life, 1),
-        )
-        self._step(
-            life, nature.responds_after_s + nature.log_recovery_s, lambda: self._set_state(life, 2)
-        )
-        self._step(
-            life,
-            nature.responds_after_s + nature.log_recovery_s + nature.registers_after_s,
-            lambda: self._register(life),
-        )
-        if number < len(nature.crashes_after_s):
-            self._clock.call_later(nature.crashes_after_s[number], lambda: self.crash(life))
+        self.jvms.append(jvm)
+
+        behaviour = self.behaviour
+        starting_after_s = behaviour.responds_after_s + behaviour.log_recovery_s / 2
+        recovery_after_s = behaviour.responds_after_s + behaviour.log_recovery_s
+        registered_after_s = recovery_after_s + behaviour.registers_after_s
+        self._schedule_step(jvm, behaviour.responds_after_s, lambda: self._start_responding(jvm))
+        self._schedule_step(jvm, starting_after_s, lambda: self._set_state(jvm, STARTING))
+        self._schedule_step(jvm, recovery_after_s, lambda: self._set_state(jvm, RECOVERY))
+        self._schedule_step(jvm, registered_after_s, lambda: self._register(jvm))
+
+        attempt = len(self.jvms) - 2  # counted from 0, without the original JVM
+        if attempt < len(behaviour.crashes_after_s):
+            self._clock.call_later(behaviour.crashes_after_s[attempt], lambda: self.crash(jvm))
 
     def lose_session(self) -> None:
         """Lose the session, and register again in the same JVM."""
-        life = self.jvm
-        if self._owner is life and self.czxid is not None:
+        jvm = self.jvm
+        if self._registered_jvm is jvm and self.czxid is not None:
             self.last_disrupted_at = self._clock.time
-            self._unregister(life)
-            self._clock.call_later(1.5, lambda: self._register_again(life))
+            self._unregister(jvm)
+            self._clock.call_later(1.5, lambda: self._register_again(jvm))
 
     def start_externally(self) -> None:
         if not self.alive:
@@ -195,97 +204,110 @@ class Server(StrictAttributes):
     def restart_externally(self) -> None:
         self.last_disrupted_at = self._clock.time
         self.terminate()
-        self._launch_once_ended(self.jvm)
+        self._launch_after_exit(self.jvm)
 
-    def _launch_once_ended(self, life: SimulatedJvm) -> None:
-        if life.alive:
-            self._clock.call_later(1, lambda: self._launch_once_ended(life))
+    def _launch_after_exit(self, jvm: SimulatedJvm) -> None:
+        if jvm.alive:
+            self._clock.call_later(1, lambda: self._launch_after_exit(jvm))
         else:
             self.last_disrupted_at = self._clock.time
             self.launch()
 
-    def _launch_if_wanted(self) -> None:
+    def _auto_restart(self) -> None:
         if self.should_run:
             self.last_disrupted_at = self._clock.time
             restarts = self.restarts
             self.launch()
             self.restarts = restarts + 1
 
-    def _step(self, life: SimulatedJvm, seconds: float, step: Callable[[], None]) -> None:
+    def _schedule_step(self, jvm: SimulatedJvm, seconds: float, step: Callable[[], None]) -> None:
         """Schedule a JVM's step, which is delayed while it is frozen and dropped if it exits."""
 
-        def take() -> None:
+        def run_step() -> None:
             now = self._clock.time
-            if life.frozen_until > now:
-                self._step(life, life.frozen_until - now + 0.1, step)
-            elif life.alive:
+            if jvm.frozen_until > now:
+                self._schedule_step(jvm, jvm.frozen_until - now + 0.1, step)
+            elif jvm.alive:
                 step()
                 self._world.record_state()
 
-        self._clock.call_later(seconds, take)
+        self._clock.call_later(seconds, run_step)
 
-    def _set_state(self, life: SimulatedJvm, state: int) -> None:
-        if not (life.is_stop_requested and state < 6):
-            life.state = state
+    def _start_responding(self, jvm: SimulatedJvm) -> None:
+        jvm.is_responding = True
 
-    def _end_cleanly(self, life: SimulatedJvm) -> None:
-        life.wrote_clean_shutdown_file = True
-        self._end(life)
+    def _stop_responding(self, jvm: SimulatedJvm) -> None:
+        jvm.is_responding = False
 
-    def _end(self, life: SimulatedJvm) -> None:
-        life.alive = life.is_responding = False
-        life.exited_at = self._clock.time
+    def _set_state(self, jvm: SimulatedJvm, state: int) -> None:
+        if not (jvm.is_stop_requested and state < PENDING_CONTROLLED_SHUTDOWN):
+            jvm.state = state
+
+    def _exit_cleanly(self, jvm: SimulatedJvm) -> None:
+        jvm.wrote_clean_shutdown_file = True
+        self._exit(jvm)
+
+    def _exit(self, jvm: SimulatedJvm) -> None:
+        jvm.alive = False
+        jvm.is_responding = False
+        jvm.exited_at = self._clock.time
         self.caught_up = False
-        if self._owner is life and self.czxid is not None:
-            self._clock.call_later(self._world.session_s, lambda: self._expire(life))
+        if self._registered_jvm is jvm and self.czxid is not None:
+            self._clock.call_later(self._world.session_s, lambda: self._expire_session(jvm))
         self._world.record_state()
 
-    def _expire(self, life: SimulatedJvm) -> None:
+    def _expire_session(self, jvm: SimulatedJvm) -> None:
         if self._world.is_registry_down:
-            self._clock.call_later(self._world.session_s, lambda: self._expire(life))
+            self._clock.call_later(self._world.session_s, lambda: self._expire_session(jvm))
         else:
-            self._unregister(life)
+            self._unregister(jvm)
 
-    def _unregister(self, life: SimulatedJvm) -> None:
-        if self._owner is life and self.czxid is not None and not self._world.is_registry_down:
+    def _unregister(self, jvm: SimulatedJvm) -> None:
+        if (
+            self._registered_jvm is jvm
+            and self.czxid is not None
+            and not self._world.is_registry_down
+        ):
             self.czxid = None
-            self.caught_up = self.in_sync = False
+            self.caught_up = False
+            self.in_sync = False
             self._world.elect_soon()
             self._world.record_state()
 
-    def _register(self, life: SimulatedJvm) -> None:
-        late = (
-            self._clock.time - life.started_at
-            > self._world.session_s
-            + self.behaviour.responds_after_s
-            + self.behaviour.log_recovery_s
-        )
-        if self._world.is_registry_down and self.behaviour.needs_zookeeper and late:
-            self.crash(life)
+    def _register(self, jvm: SimulatedJvm) -> None:
+        behaviour = self.behaviour
+        timeout_s = self._world.session_s + behaviour.responds_after_s + behaviour.log_recovery_s
+        has_timed_out = self._clock.time - jvm.started_at > timeout_s
+        if self._world.is_registry_down and behaviour.needs_zookeeper and has_timed_out:
+            self.crash(jvm)
         elif self._world.is_registry_down or self.czxid is not None:
-            self._step(life, 1, lambda: self._register(life))
-        elif not life.is_stop_requested:
-            self._take_registration(life)
-            self._step(life, self.behaviour.running_after_s, lambda: self._set_state(life, 3))
+            self._schedule_step(jvm, 1, lambda: self._register(jvm))
+        elif not jvm.is_stop_requested:
+            self._take_registration(jvm)
+            self._schedule_step(
+                jvm, self.behaviour.running_after_s, lambda: self._set_state(jvm, RUNNING)
+            )
 
-    def _register_again(self, life: SimulatedJvm) -> None:
-        if life.alive and not life.is_stop_requested and self.czxid is None and life is self.jvm:
+    def _register_again(self, jvm: SimulatedJvm) -> None:
+        if jvm.alive and not jvm.is_stop_requested and self.czxid is None and jvm is self.jvm:
             if self._world.is_registry_down:
-                self._clock.call_later(1, lambda: self._register_again(life))
+                self._clock.call_later(1, lambda: self._register_again(jvm))
             else:
-                self._take_registration(life)
+                self._take_registration(jvm)
 
-    def _take_registration(self, life: SimulatedJvm) -> None:
-        self.czxid, self._owner = self._world.next_czxid(), life
-        if life.registered_at is None:
-            life.registered_at = self._clock.time
-        self._step(
-            life,
+    def _take_registration(self, jvm: SimulatedJvm) -> None:
+        self.czxid = self._world.next_czxid()
+        self._registered_jvm = jvm
+        if jvm.registered_at is None:
+            jvm.registered_at = self._clock.time
+        self._schedule_step(
+            jvm,
             self.behaviour.running_after_s + self.behaviour.catch_up_s,
-            lambda: self._catch_up(life),
+            lambda: self._catch_up(jvm),
         )
         self._world.elect_soon()
 
-    def _catch_up(self, life: SimulatedJvm) -> None:
-        if self._owner is life and self.czxid is not None:
-            self.caught_up = self.in_sync = True
+    def _catch_up(self, jvm: SimulatedJvm) -> None:
+        if self._registered_jvm is jvm and self.czxid is not None:
+            self.caught_up = True
+            self.in_sync = True

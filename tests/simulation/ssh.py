@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from tests.simulation.machine import Machine
     from tests.simulation.world import World
 
-LOGIN_TRIPS = 7
+LOGIN_TRIPS = 7  # the round trips to connect and authenticate
 SENDING_S = 0.001  # sending a command always takes some time on a real clock
 
 
@@ -25,9 +25,11 @@ class SimulatedSshHost(StrictAttributes, SshHost):
 
     def __init__(self, world: "World", machine: "Machine", server: Server) -> None:
         name = f"n{server.id}"
-        nothing: Any = None
-        super().__init__(Target(name, name, 22, "root"), nothing, world.clock)
-        self._clock, self._machine, self._server = world.clock, machine, server
+        no_access: Any = None
+        super().__init__(Target(name, address=name, port=22, user="root"), no_access, world.clock)
+        self._clock = world.clock
+        self._machine = machine
+        self._server = server
 
     def connect(self) -> Any:
         if self._machine.is_down:
@@ -46,10 +48,12 @@ class Session(StrictAttributes):
     """An open connection, which may break."""
 
     def __init__(self, clock: Any, machine: "Machine", server: Server) -> None:
-        self._clock, self._machine, self._server = clock, machine, server
+        self._clock = clock
+        self._machine = machine
+        self._server = server
         self.is_broken = False
         # Completes when the command exits or the connection breaks.
-        self._waits: Future[None] | None = None
+        self._completion: Future[None] | None = None
         self.guard: GuardScript | None = None
         machine.sessions.append(self)
 
@@ -64,8 +68,8 @@ class Session(StrictAttributes):
     close = disconnect
 
     def _wake_waiter(self) -> None:
-        if self._waits is not None and not self._waits.done():
-            self._waits.set_result(None)
+        if self._completion is not None and not self._completion.done():
+            self._completion.set_result(None)
 
     def _add_latency(self) -> None:
         if self._machine.round_trip_s:
@@ -88,14 +92,14 @@ class Session(StrictAttributes):
             self._machine.refused_stops -= 1
             self.disconnect()
             raise SshError(f"`{name}` was not sent: it broke", code="ssh-unreachable")
-        if against := find_blocker():
-            raise SshError(f"`{name}` was not sent: {against}", code="stop-not-sent")
+        if blocker := find_blocker():
+            raise SshError(f"`{name}` was not sent: {blocker}", code="stop-not-sent")
         began = self._clock.now()
         self._add_latency()
         program = self._machine.run(self._server, command, script)
         if program.name != command:  # a stop, start or task, rather than a query
             self._clock.sleep(SENDING_S)
-        self._waits = Future()
+        self._completion = Future()
         seconds = program.seconds if program.behaviour.result_arrives else FOREVER
         if program.behaviour.connection_breaks:
             self._clock.call_later(1.0, self.disconnect)
@@ -103,11 +107,12 @@ class Session(StrictAttributes):
         if seconds <= limit:
             self._clock.call_later(seconds, self._wake_waiter)
         if seconds:
-            self._clock.wait([self._waits], limit)
+            self._clock.wait([self._completion], limit)
         if self.is_broken:
             raise SshError("the connection broke", sent=True, code="command-end-not-seen")
         if seconds > limit:
             text = f"`{name}` did not finish within {limit:.0f} s"
             raise NotEnded(text, sent=True, code="command-end-not-seen")
-        took, warning = self._clock.now() - began, program.behaviour.stderr
-        return CommandResult(name, program.status, program.answer, took, warning)
+        duration_s = self._clock.now() - began
+        stderr = program.behaviour.stderr
+        return CommandResult(name, program.status, program.answer, duration_s, stderr)

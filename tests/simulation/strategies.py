@@ -33,39 +33,39 @@ def one_of(*values: Any) -> st.SearchStrategy[Any]:
     return st.sampled_from(values)
 
 
-# The tool promises nothing about a stop command that exits successfully without any effect, and
-# only takes effect after the time limit.
-LONG = (0.0, 5.0, 10.0, 20.0, 45.0, 80.0, 140.0, 200.0)
-STOPS = st.builds(
+DELAYS_S = (0.0, 5.0, 10.0, 20.0, 45.0, 80.0, 140.0, 200.0)
+# The longest delays are left out: the tool guarantees nothing about a stop command that exits
+# successfully, but only takes effect after the time limit.
+STOP_COMMANDS = st.builds(
     CommandBehaviour,
     takes_effect=one_of(True, True, True, False),
-    effect_after_s=one_of(*LONG[:6]),
+    effect_after_s=one_of(*DELAYS_S[:6]),
     exits_after_s=one_of(3.0, 0.0, 20.0, None),
     exit_code=one_of(0, 0, 5),
 )
-KILLING = st.builds(
+STOP_COMMANDS_THAT_KILL = st.builds(
     CommandBehaviour,
     exits_after_s=one_of(3.0, None),
-    kills_after_s=one_of(12.0, 17.0, *LONG[3:]),
+    kills_after_s=one_of(12.0, 17.0, *DELAYS_S[3:]),
     kill_delay_s=one_of(0.0, 0.0, 5.0, 14.0),
     is_visible_on_host=one_of(True, False),
 )
-STARTS = st.builds(
+START_COMMANDS = st.builds(
     CommandBehaviour,
     takes_effect=st.booleans(),
-    effect_after_s=one_of(*LONG[:6]),
+    effect_after_s=one_of(*DELAYS_S[:6]),
     exits_after_s=one_of(0.1, 5.0, 20.0, 60.0, None),
     exit_code=one_of(0, 0, 1),
     is_visible_on_host=one_of(True, True, False),
 )
-GIVING_UP = st.builds(
+START_COMMANDS_THAT_TIME_OUT = st.builds(
     CommandBehaviour,
     exits_after_s=st.none(),
     takes_effect=st.just(True),
     exit_code=st.just(1),
     kills_after_s=one_of(20.0, 45.0, 90.0, 127.0, 200.0, 290.0),
     kill_delay_s=one_of(0.0, 5.0, 14.0),
-).map(lambda deed: replace(deed, exits_after_s=deed.kills_after_s))
+).map(lambda command: replace(command, exits_after_s=command.kills_after_s))
 TIMINGS: dict[str, Any] = {
     "unregisters_after_s": one_of(0.3, 0.0, 2.0, 20.0),
     "stops_responding_after_s": one_of(0.4, 0.0, 5.0),
@@ -76,14 +76,14 @@ TIMINGS: dict[str, Any] = {
     "running_after_s": one_of(0.2, 5.0),
     "catch_up_s": one_of(3.0, 0.0, 12.0, 40.0),
 }
-HEALTHY = st.just(BrokerBehaviour())
-SLOW = st.builds(
+HEALTHY_BROKERS = st.just(BrokerBehaviour())
+SLOW_BROKERS = st.builds(
     BrokerBehaviour,
     **TIMINGS,
     clock_jump_s=one_of(0.0, -3600.0, 3600.0),
     response_time_s=one_of(0.0, 0.5, 3.0, 12.0),
 )
-WILD = st.builds(
+UNRELIABLE_BROKERS = st.builds(
     BrokerBehaviour,
     **TIMINGS | {"exits_after_s": one_of(1.5, 0.0, 8.0, 25.0, 70.0)},
     crashes_after_s=st.lists(one_of(1.0, 3.0, 6.0, 12.0, 30.0), max_size=4).map(tuple),
@@ -91,48 +91,58 @@ WILD = st.builds(
     unit_counts_restarts=st.booleans(),
     logged_error=one_of("", "", "a wrong value"),
     needs_zookeeper=st.booleans(),
-    stop=st.one_of(STOPS, KILLING),
-    start_attempts=st.lists(st.one_of(STARTS, STARTS, GIVING_UP), max_size=4).map(tuple),
+    stop=st.one_of(STOP_COMMANDS, STOP_COMMANDS_THAT_KILL),
+    start_attempts=st.lists(
+        st.one_of(START_COMMANDS, START_COMMANDS, START_COMMANDS_THAT_TIME_OUT), max_size=4
+    ).map(tuple),
     response_time_s=one_of(0.0, 0.5, 3.0, 12.0),
 )
-HIDDEN = st.builds(
+BROKERS_WITH_HIDDEN_PROCESS = st.builds(
     BrokerBehaviour,
     **TIMINGS | {"exits_after_s": one_of(1.5, 0.0, 8.0, 25.0, 50.0)},
     is_process_visible=st.just(False),
     metrics_cache_s=one_of(None, 3.0, 20.0),
 )
-CACHED = st.builds(BrokerBehaviour, **TIMINGS, metrics_cache_s=one_of(3.0, 20.0, 300.0))
-NATURES = st.one_of(HEALTHY, SLOW, WILD, HIDDEN, CACHED)
-
-TIMES = st.one_of(
-    st.integers(0, 40).map(lambda quarter: quarter / 4), st.integers(0, 120).map(float)
+BROKERS_WITH_CACHED_METRICS = st.builds(
+    BrokerBehaviour, **TIMINGS, metrics_cache_s=one_of(3.0, 20.0, 300.0)
 )
-STOP = st.integers(0, 3)
-BROKERS = st.integers(0, 3) | st.none()
-LASTS = one_of(2.0, 10.0, 30.0, 90.0, 30_000.0)
+BROKER_BEHAVIOURS = st.one_of(
+    HEALTHY_BROKERS,
+    SLOW_BROKERS,
+    UNRELIABLE_BROKERS,
+    BROKERS_WITH_HIDDEN_PROCESS,
+    BROKERS_WITH_CACHED_METRICS,
+)
+
+DELAYS_AFTER_STOP_S = st.one_of(
+    st.integers(0, 40).map(lambda quarters: quarters / 4), st.integers(0, 120).map(float)
+)
+STOP_NUMBERS = st.integers(0, 3)
+NODE_INDEXES = st.integers(0, 3) | st.none()
+FAULT_DURATIONS_S = one_of(2.0, 10.0, 30.0, 90.0, 30_000.0)
 
 
-def _bounded(fault: Fault) -> Fault:
+def _limit_suspension(fault: Fault) -> Fault:
     """Limit faults that suspend the tool to 900 s."""
-    is_of_tool = fault.kind in (FaultKind.TOOL_SUSPENDED, FaultKind.REPORT_WRITE_BLOCKS)
-    return replace(fault, duration_s=min(fault.duration_s, 900.0)) if is_of_tool else fault
+    suspends_tool = fault.kind in (FaultKind.TOOL_SUSPENDED, FaultKind.REPORT_WRITE_BLOCKS)
+    return replace(fault, duration_s=min(fault.duration_s, 900.0)) if suspends_tool else fault
 
 
 FAULTS = st.builds(
     Fault,
     kind=one_of(*(kind for kind in FaultKind if kind not in KRAFT_ONLY_FAULTS)),
-    node_index=BROKERS,
-    after_stop=STOP,
-    delay_s=TIMES,
-    duration_s=LASTS,
-).map(_bounded)
-LIES = one_of(
+    node_index=NODE_INDEXES,
+    after_stop=STOP_NUMBERS,
+    delay_s=DELAYS_AFTER_STOP_S,
+    duration_s=FAULT_DURATIONS_S,
+).map(_limit_suspension)
+MASKING_KINDS = one_of(
     FaultKind.PROXY_STALE,
     FaultKind.PROXY_GARBAGE,
     FaultKind.PROXY_DOWN,
     FaultKind.LOCK_SESSION_EXPIRES,
 )
-BLOWS = one_of(
+DISRUPTIVE_KINDS = one_of(
     FaultKind.CRASHES,
     FaultKind.FREEZES,
     FaultKind.RESTARTED_EXTERNALLY,
@@ -141,16 +151,21 @@ BLOWS = one_of(
 )
 
 
-def masked_fault(fault: Fault, lie: FaultKind, blow: FaultKind, after: float) -> tuple[Fault, ...]:
+def _masked_fault(
+    fault: Fault, masking_kind: FaultKind, disruptive_kind: FaultKind, gap_s: float
+) -> tuple[Fault, ...]:
     """Pair a fault with another that hides it from the tool.
 
     Independent random faults would coincide too rarely.
     """
-    return (replace(fault, kind=lie), replace(fault, kind=blow, delay_s=fault.delay_s + after))
+    return (
+        replace(fault, kind=masking_kind),
+        replace(fault, kind=disruptive_kind, delay_s=fault.delay_s + gap_s),
+    )
 
 
 # Faults that occur while a broker is stopped. Random timing would rarely hit that window.
-CRITICAL = st.builds(
+FAULTS_WHILE_STOPPED = st.builds(
     Fault,
     kind=one_of(FaultKind.SSH_CUT, FaultKind.THREADS_EXHAUSTED, FaultKind.SSH_REFUSED),
     node_index=st.none(),
@@ -158,19 +173,19 @@ CRITICAL = st.builds(
     delay_s=one_of(0.5, 2.0, 4.0, 10.0, 16.0),
     duration_s=one_of(2.0, 10.0, 30.0),
 )
-MISHAPS = st.one_of(
+FAULT_GROUPS = st.one_of(
     FAULTS.map(lambda fault: (fault,)),
-    CRITICAL.map(lambda fault: (fault,)),
-    st.builds(masked_fault, FAULTS, LIES, BLOWS, one_of(1.0, 0.0, 5.0, 10.0)),
+    FAULTS_WHILE_STOPPED.map(lambda fault: (fault,)),
+    st.builds(_masked_fault, FAULTS, MASKING_KINDS, DISRUPTIVE_KINDS, one_of(1.0, 0.0, 5.0, 10.0)),
 )
 SIGNALS = st.builds(
     Signal,
-    after_stop=STOP,
-    delay_s=TIMES,
+    after_stop=STOP_NUMBERS,
+    delay_s=DELAYS_AFTER_STOP_S,
     number=one_of(signal.SIGTERM, signal.SIGINT, signal.SIGHUP),
     kill=one_of(False, False, False, True),
 )
-JOBS = st.none() | st.builds(
+TASKS = st.none() | st.builds(
     TaskBehaviour, duration_s=one_of(0.0, 7.0, 40.0), fails=one_of(False, False, True)
 )
 UPGRADES = st.builds(
@@ -180,6 +195,13 @@ UPGRADES = st.builds(
     on_host=st.just(True),
 ) | st.builds(TaskBehaviour, duration_s=one_of(7.0, 40.0), reboots=st.just(True))
 
+
+def _pause_and_resume(pause: tuple[int, float, float]) -> tuple[tuple[int, float], ...]:
+    """Return two presses of the p key. The second one ensures that no run is held forever."""
+    after_stop, delay_s, duration_s = pause
+    return (after_stop, delay_s), (after_stop, delay_s + duration_s)
+
+
 # Most of the time, the operator does not intervene.
 OPERATORS = st.just(Operator()) | st.builds(
     Operator,
@@ -188,25 +210,24 @@ OPERATORS = st.just(Operator()) | st.builds(
     reply_delay_s=one_of(0.0, 20.0, 5000.0),
     pause_s=one_of(0.0, 3.0, 100.0),
     window_s=one_of(None, None, 30.0, 100.0, 300.0),
-    # The second key press follows the first, so that no run is held forever.
     pause_key_presses=st.just(())
-    | st.tuples(STOP, TIMES, one_of(1.0, 30.0, 5000.0)).map(
-        lambda hold: ((hold[0], hold[1]), (hold[0], hold[1] + hold[2]))
+    | st.tuples(STOP_NUMBERS, DELAYS_AFTER_STOP_S, one_of(1.0, 30.0, 5000.0)).map(
+        _pause_and_resume
     ),
 )
 
 SCHEDULES = st.builds(
     Schedule,
-    brokers=st.lists(NATURES, min_size=2, max_size=4).map(tuple),
+    brokers=st.lists(BROKER_BEHAVIOURS, min_size=2, max_size=4).map(tuple),
     check_count=one_of(2, 1, 3),
     check_interval_s=one_of(5.0, 10.0),
     unhealthy_time_limit_s=one_of(60.0, 150.0, 600.0),
     election_s=one_of(0.5, 20.0),
-    faults=st.lists(MISHAPS, max_size=4).map(lambda mishaps: sum(mishaps, ())),
+    faults=st.lists(FAULT_GROUPS, max_size=4).map(lambda groups: sum(groups, ())),
     signals=st.lists(SIGNALS, max_size=2).map(tuple),
-    pre_stop=JOBS,
-    post_stop=JOBS | UPGRADES,
-    post_start=JOBS,
+    pre_stop=TASKS,
+    post_stop=TASKS | UPGRADES,
+    post_start=TASKS,
     max_unavailable=one_of(1, 1, 2, 3),
     operator=OPERATORS,
 )
@@ -214,18 +235,24 @@ SCHEDULES = st.builds(
 # Start commands work, and the only disturbances are slow brokers and a signal.
 BENIGN_SCHEDULES = st.builds(
     Schedule,
-    brokers=st.lists(st.one_of(HEALTHY, SLOW, HIDDEN), min_size=2, max_size=3).map(tuple),
+    brokers=st.lists(
+        st.one_of(HEALTHY_BROKERS, SLOW_BROKERS, BROKERS_WITH_HIDDEN_PROCESS),
+        min_size=2,
+        max_size=3,
+    ).map(tuple),
     unhealthy_time_limit_s=st.just(300.0),
-    signals=st.lists(st.builds(Signal, after_stop=STOP, delay_s=TIMES), min_size=1, max_size=1).map(
-        tuple
-    ),
+    signals=st.lists(
+        st.builds(Signal, after_stop=STOP_NUMBERS, delay_s=DELAYS_AFTER_STOP_S),
+        min_size=1,
+        max_size=1,
+    ).map(tuple),
     post_stop=st.none() | st.builds(TaskBehaviour, duration_s=one_of(0.0, 7.0)),
 )
 
-# As above, and the tool is killed at any moment after a stop.
+# Benign schedules in which the tool is killed at any moment after a stop.
 KILLED_SCHEDULES = st.builds(
-    lambda schedule, stop, at: replace(
-        schedule, post_stop=None, signals=(Signal(after_stop=stop, delay_s=at, kill=True),)
+    lambda schedule, stop, delay_s: replace(
+        schedule, post_stop=None, signals=(Signal(after_stop=stop, delay_s=delay_s, kill=True),)
     ),
     BENIGN_SCHEDULES,
     one_of(1, 2),
@@ -235,7 +262,7 @@ KILLED_SCHEDULES = st.builds(
 
 # KRaft has no proxies and no ZooKeeper. Each process is identified on its host, unless the host
 # shows two candidates.
-OF_ZOOKEEPER = (
+ZOOKEEPER_ONLY_FAULTS = (
     FaultKind.PROXY_STALE,
     FaultKind.PROXY_GARBAGE,
     FaultKind.PROXY_DOWN,
@@ -244,44 +271,45 @@ OF_ZOOKEEPER = (
 )
 KRAFT_KINDS = (
     *KRAFT_ONLY_FAULTS,
-    *(kind for kind in FaultKind if kind not in (*OF_ZOOKEEPER, *KRAFT_ONLY_FAULTS)),
+    *(kind for kind in FaultKind if kind not in (*ZOOKEEPER_ONLY_FAULTS, *KRAFT_ONLY_FAULTS)),
 )
-FINDING = one_of(0.0, 0.3, 2.0, 8.0)
-LOADING = one_of(0.0, 10.0, 60.0)
-ANSWERING = one_of(0.0, 0.0, 0.5, 1.5)  # a slower listener is always treated as unresponsive
-KRAFT_NATURES = st.builds(
-    lambda nature, found, loads, names, read: replace(
-        nature,
+PROCESS_SEARCH_TIMES_S = one_of(0.0, 0.3, 2.0, 8.0)
+COORDINATOR_LOAD_TIMES_S = one_of(0.0, 10.0, 60.0)
+# A listener that is slower than these is always treated as unresponsive.
+RESPONSE_TIMES_S = one_of(0.0, 0.0, 0.5, 1.5)
+KRAFT_BEHAVIOURS = st.builds(
+    lambda behaviour, search_s, load_s, names_threads, response_s: replace(
+        behaviour,
         is_process_visible=True,
         metrics_cache_s=None,
         needs_zookeeper=False,
-        process_search_s=found,
-        coordinator_load_s=loads,
-        names_threads=names,
-        response_time_s=read,
+        process_search_s=search_s,
+        coordinator_load_s=load_s,
+        names_threads=names_threads,
+        response_time_s=response_s,
     ),
-    NATURES,
-    FINDING,
-    LOADING,
+    BROKER_BEHAVIOURS,
+    PROCESS_SEARCH_TIMES_S,
+    COORDINATOR_LOAD_TIMES_S,
     one_of(True, True, True, False),
-    ANSWERING,
+    RESPONSE_TIMES_S,
 )
 KRAFT_FAULTS = st.builds(
     Fault,
     kind=st.sampled_from(KRAFT_KINDS),
     node_index=st.integers(0, 5) | st.none(),
     after_stop=st.integers(0, 5),
-    delay_s=TIMES,
-    duration_s=LASTS,
-).map(_bounded)
-KRAFT_BLOWS = one_of(
+    delay_s=DELAYS_AFTER_STOP_S,
+    duration_s=FAULT_DURATIONS_S,
+).map(_limit_suspension)
+KRAFT_DISRUPTIVE_KINDS = one_of(
     FaultKind.CRASHES,
     FaultKind.FREEZES,
     FaultKind.RESTARTED_EXTERNALLY,
     FaultKind.VOTER_CRASHES,
     FaultKind.QUORUM_LOST,
 )
-KRAFT_LIES = one_of(
+KRAFT_MASKING_KINDS = one_of(
     FaultKind.HIDDEN_STALE_METADATA,
     FaultKind.DUPLICATE_PROCESS,
     FaultKind.LOCK_SESSION_EXPIRES,
@@ -296,11 +324,17 @@ FENCED_AGAIN = st.builds(
     delay_s=one_of(20.0, 27.0, 34.0, 45.0),
     duration_s=one_of(2.0, 6.0),
 )
-KRAFT_MISHAPS = st.one_of(
+KRAFT_FAULT_GROUPS = st.one_of(
     KRAFT_FAULTS.map(lambda fault: (fault,)),
-    CRITICAL.map(lambda fault: (fault,)),
+    FAULTS_WHILE_STOPPED.map(lambda fault: (fault,)),
     FENCED_AGAIN.map(lambda fault: (fault,)),
-    st.builds(masked_fault, KRAFT_FAULTS, KRAFT_LIES, KRAFT_BLOWS, one_of(1.0, 0.0, 5.0, 10.0)),
+    st.builds(
+        _masked_fault,
+        KRAFT_FAULTS,
+        KRAFT_MASKING_KINDS,
+        KRAFT_DISRUPTIVE_KINDS,
+        one_of(1.0, 0.0, 5.0, 10.0),
+    ),
 )
 
 
@@ -320,8 +354,8 @@ def _make_consistent(schedule: Schedule) -> Schedule:
 KRAFT_SCHEDULES = st.builds(
     Schedule,
     registry=st.just(KRAFT),
-    brokers=st.lists(KRAFT_NATURES, min_size=2, max_size=4).map(tuple),
-    controllers=st.lists(KRAFT_NATURES, max_size=3).map(tuple),
+    brokers=st.lists(KRAFT_BEHAVIOURS, min_size=2, max_size=4).map(tuple),
+    controllers=st.lists(KRAFT_BEHAVIOURS, max_size=3).map(tuple),
     roles=one_of("brokers", "controllers", "all"),
     combined=st.booleans(),
     controllers_first=st.booleans(),
@@ -329,31 +363,38 @@ KRAFT_SCHEDULES = st.builds(
     check_interval_s=one_of(5.0, 10.0),
     unhealthy_time_limit_s=one_of(60.0, 150.0, 600.0),
     election_s=one_of(1.0, 3.0),
-    faults=st.lists(KRAFT_MISHAPS, max_size=4).map(lambda mishaps: sum(mishaps, ())),
+    faults=st.lists(KRAFT_FAULT_GROUPS, max_size=4).map(lambda groups: sum(groups, ())),
     signals=st.lists(SIGNALS, max_size=2).map(tuple),
-    pre_stop=JOBS,
-    post_stop=JOBS | UPGRADES,
-    post_start=JOBS,
+    pre_stop=TASKS,
+    post_stop=TASKS | UPGRADES,
+    post_start=TASKS,
     max_unavailable=one_of(1, 1, 2, 3),
     operator=OPERATORS,
     replication_factor=one_of(0, 2, 3),
 ).map(_make_consistent)
 
 
-def _on_one_machine(schedule: Schedule, count: int, has_one_name: bool, ends: str) -> Schedule:
+def _on_one_machine(
+    schedule: Schedule, count: int, share_host_name: bool, stops_nodes: str
+) -> Schedule:
     """Return a schedule in which ``count`` nodes share a machine.
 
-    ``ends`` selects which of them a stop command stops.
+    ``stops_nodes`` selects which of them a stop command stops.
     """
     # --reboot refuses shared hosts, and a task receives only the host name, not the node.
-    keeps = schedule.post_stop is not None and schedule.post_stop.on_host
-    if has_one_name:
+    task_runs_on_host = schedule.post_stop is not None and schedule.post_stop.on_host
+    if share_host_name:
         schedule = replace(schedule, pre_stop=None, post_start=None)
-    if (has_one_name and not keeps) or (schedule.post_stop and schedule.post_stop.reboots):
+    if (share_host_name and not task_runs_on_host) or (
+        schedule.post_stop and schedule.post_stop.reboots
+    ):
         schedule = replace(schedule, post_stop=None)
-    natures = [replace(one, stop=replace(one.stop, stops_nodes=ends)) for one in schedule.brokers]
+    brokers = [
+        replace(broker, stop=replace(broker.stop, stops_nodes=stops_nodes))
+        for broker in schedule.brokers
+    ]
     return replace(
-        schedule, brokers=tuple(natures), nodes_on_first_host=count, share_host_name=has_one_name
+        schedule, brokers=tuple(brokers), nodes_on_first_host=count, share_host_name=share_host_name
     )
 
 
@@ -370,7 +411,8 @@ EXPORTER_SCHEDULES = SCHEDULES.map(
         schedule,
         uses_exporters=True,
         brokers=tuple(
-            replace(one, is_process_visible=True, metrics_cache_s=None) for one in schedule.brokers
+            replace(broker, is_process_visible=True, metrics_cache_s=None)
+            for broker in schedule.brokers
         ),
     )
 )
@@ -388,25 +430,29 @@ def _stop_intervals(schedule: Schedule) -> list[float]:
     """
     world = World(schedule)
     world.run()
-    moments = [world.began, *(sent.at for sent in world.stops)]
+    moments = [world.began, *(stop.at for stop in world.stops)]
     return [at - before for before, at in pairwise(moments)]
 
 
 def _timed_before_stop(schedule: Schedule, stop: int, faults: list[Fault]) -> Schedule:
-    """Move each fault to ``at`` seconds before a stop, where it makes the tool's readings stale.
+    """Move each fault to its ``delay_s`` before a stop, where it makes the tool's readings stale.
 
     Random timing would rarely hit that window.
     """
-    moments = _stop_intervals(schedule)
-    stop = min(stop, len(moments) - 1)
-    # This node is stopped together with the previous one.
-    if len(moments) > 1 and not moments[stop]:
+    intervals_s = _stop_intervals(schedule)
+    stop = min(stop, len(intervals_s) - 1)
+    # An interval of 0 means that the node is stopped together with the previous one.
+    if len(intervals_s) > 1 and not intervals_s[stop]:
         stop -= 1
-    aimed = [
-        replace(one, after_stop=stop, delay_s=max(moments[stop] - one.delay_s, 0.0))
-        for one in faults
+    timed_faults = [
+        replace(fault, after_stop=stop, delay_s=max(intervals_s[stop] - fault.delay_s, 0.0))
+        for fault in faults
     ]
-    return replace(schedule, faults=tuple(aimed))
+    return replace(schedule, faults=tuple(timed_faults))
+
+
+def _without_controllers_if_migrating(schedule: Schedule) -> Schedule:
+    return replace(schedule, combined=False, roles="brokers") if schedule.migrates else schedule
 
 
 FAULT_BEFORE_STOP_SCHEDULES = st.builds(
@@ -418,7 +464,7 @@ FAULT_BEFORE_STOP_SCHEDULES = st.builds(
             BrokerBehaviour,
             process_search_s=one_of(0.0, 2.0),
             response_time_s=one_of(0.0, 0.0, 0.5),
-        ).map(lambda nature: (nature,) * 4),
+        ).map(lambda behaviour: (behaviour,) * 4),
         max_unavailable=one_of(1, 2),
         roles=one_of("brokers", "all"),
         combined=st.booleans(),
@@ -426,7 +472,7 @@ FAULT_BEFORE_STOP_SCHEDULES = st.builds(
         replication_factor=one_of(0, 2, 3),
         unhealthy_time_limit_s=st.just(150.0),
         election_s=st.just(1.0),
-    ).map(lambda one: replace(one, combined=False, roles="brokers") if one.migrates else one),
+    ).map(_without_controllers_if_migrating),
     st.integers(0, 3),
     st.lists(
         st.builds(
@@ -444,7 +490,7 @@ FAULT_BEFORE_STOP_SCHEDULES = st.builds(
                 FaultKind.METADATA_UNREADABLE,
             ),
             node_index=st.integers(0, 6),
-            delay_s=st.integers(0, 40).map(lambda tenths: tenths / 5),
+            delay_s=st.integers(0, 40).map(lambda fifths: fifths / 5),
             duration_s=one_of(2.0, 10.0, 30.0),
         ),
         min_size=1,
@@ -453,7 +499,7 @@ FAULT_BEFORE_STOP_SCHEDULES = st.builds(
 )
 
 
-WEATHERS = st.builds(
+BACKGROUND_LOADS = st.builds(
     BackgroundLoad,
     seed=st.integers(0, 99),
     isr_blip_every_s=one_of(0.0, 60.0, 60.0),
@@ -468,21 +514,23 @@ WEATHERS = st.builds(
 )
 
 
-def _busy(schedule: Schedule, weather: BackgroundLoad, isr_grace: float, accepts: bool) -> Schedule:
+def _with_background_load(
+    schedule: Schedule, load: BackgroundLoad, isr_grace: float, accepts_hot_topic: bool
+) -> Schedule:
     """Return a schedule of at least four brokers with this background activity.
 
     Without the Kafka protocol, the tool knows neither topic names nor replica lag.
     """
-    accepted = ("hot",) if accepts else ()
+    accepted = ("hot",) if accepts_hot_topic else ()
     if schedule.registry != KRAFT and not schedule.has_usable_listener:
-        weather, accepted = replace(weather, catch_up_s=0.0), ()
-    natures = (*schedule.brokers, BrokerBehaviour(), BrokerBehaviour())[
-        : max(4, len(schedule.brokers))
-    ]
+        load = replace(load, catch_up_s=0.0)
+        accepted = ()
+    broker_count = max(4, len(schedule.brokers))
+    brokers = (*schedule.brokers, BrokerBehaviour(), BrokerBehaviour())[:broker_count]
     return replace(
         schedule,
-        brokers=natures,
-        background_load=weather,
+        brokers=brokers,
+        background_load=load,
         isr_grace_s=isr_grace,
         accepted_topics=accepted,
     )
@@ -490,11 +538,11 @@ def _busy(schedule: Schedule, weather: BackgroundLoad, isr_grace: float, accepts
 
 def _with_few_faults(schedule: Schedule) -> Schedule:
     """Remove most of the faults that would allow a run to abort early."""
-    natures = (schedule.brokers[0], *[BrokerBehaviour()] * (len(schedule.brokers) - 1))
+    brokers = (schedule.brokers[0], *[BrokerBehaviour()] * (len(schedule.brokers) - 1))
     faults = schedule.faults[:2]
     return replace(
         schedule,
-        brokers=natures,
+        brokers=brokers,
         faults=faults,
         signals=(),
         operator=Operator(),
@@ -503,9 +551,13 @@ def _with_few_faults(schedule: Schedule) -> Schedule:
 
 
 def busy(schedules: st.SearchStrategy[Schedule]) -> st.SearchStrategy[Schedule]:
-    calmer = schedules.map(_with_few_faults)
+    with_few_faults = schedules.map(_with_few_faults)
     return st.builds(
-        _busy, calmer | schedules, WEATHERS, one_of(60.0, 0.0), one_of(False, False, True)
+        _with_background_load,
+        with_few_faults | schedules,
+        BACKGROUND_LOADS,
+        one_of(60.0, 0.0),
+        one_of(False, False, True),
     )
 
 

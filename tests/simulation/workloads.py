@@ -10,14 +10,14 @@ from tests.simulation.clients import RECORDS_PER_BATCH, Buffer
 from tests.support.strict import StrictAttributes
 
 HOUR_S = 3600
-APPLICATIONS = (3, 8, 20)  # a cluster has one of these numbers
-TOPICS_EACH = (1, 1, 1, 2, 3)
-PARTITIONS = (1, 3, 6, 12, 24)
+APPLICATION_COUNTS = (3, 8, 20)
+TOPICS_PER_APPLICATION = (1, 1, 1, 2, 3)
+PARTITION_COUNTS = (1, 3, 6, 12, 24)
 RECORDS_PER_S = (0.02, 2000.0)  # the range for a topic's rate, which is drawn log-uniformly
-SHARE_OF_JOBS = 0.2  # they run for 2 to 20 minutes in each hour
+SHARE_OF_JOBS = 0.2  # a batch job runs for 2 to 20 minutes in each hour
 SHARE_WITHOUT_KEYS = 0.4
-DEPLOY_EVERY_S = 2 * HOUR_S  # an application then pauses for 20 s to 2 minutes
-CONSUMERS = ("steady",) * 5 + ("every minute", "checkpoints", "scales to zero", "lags", "job")
+DEPLOY_EVERY_S = 2 * HOUR_S  # a deployment pauses an application for 20 s to 2 minutes
+CONSUMER_KINDS = ("steady",) * 5 + ("every minute", "checkpoints", "scales to zero", "lags", "job")
 
 
 class Timetable(StrictAttributes):
@@ -56,7 +56,7 @@ class Producer(StrictAttributes):
         self._shares = [weight / sum(weights) for weight in weights]
         self._phase = random.uniform(0, 2 * math.pi)
         self._current = random.randrange(len(logs))
-        self._room = random.randint(1, RECORDS_PER_BATCH)
+        self._room_in_batch = random.randint(1, RECORDS_PER_BATCH)
 
     def work(self, second):
         rate = self._rate * (1 + 0.5 * math.sin(second / 100 + self._phase))
@@ -74,18 +74,18 @@ class Producer(StrictAttributes):
 
     def _fill_batches(self, count):
         records = [0] * len(self._buffers)
-        while count >= self._room:
-            records[self._current] += self._room
-            count -= self._room
+        while count >= self._room_in_batch:
+            records[self._current] += self._room_in_batch
+            count -= self._room_in_batch
             self._current = self._random.randrange(len(records))
-            self._room = RECORDS_PER_BATCH
+            self._room_in_batch = RECORDS_PER_BATCH
         records[self._current] += count
-        self._room -= count
+        self._room_in_batch -= count
         return records
 
 
 def _add_consumer(clients, topic, deploys, random):
-    kind = random.choice(CONSUMERS)
+    kind = random.choice(CONSUMER_KINDS)
     commit_s = {"every minute": 60, "checkpoints": random.choice((120, 300))}.get(kind, 5)
     group = clients.add_group(f"{topic} {kind} {len(clients.groups)}", topic, commit_s)
     timetable = deploys
@@ -94,7 +94,12 @@ def _add_consumer(clients, topic, deploys, random):
     elif kind == "scales to zero":
         timetable = Timetable(random.uniform(600, 900), 300, random)
     work = lagging(group, clients.topics[topic]) if kind == "lags" else group.work
-    group.work = lambda second: timetable.runs(second) and work(second)
+
+    def work_if_running(second):
+        if timetable.runs(second):
+            work(second)
+
+    group.work = work_if_running
 
 
 def lagging(group, logs):
@@ -111,16 +116,16 @@ def lagging(group, logs):
 
 
 def add_mixed_workload(clients, seed):
-    """Replace the usual applications. The same seed gives the same ones."""
+    """Replace the default applications with random ones, which depend only on the seed."""
     random = Random(seed)
     clients._producers = ()
     clients.groups.clear()
-    for application in range(random.choice(APPLICATIONS)):
+    for application in range(random.choice(APPLICATION_COUNTS)):
         deploys = _with_deploys(random)
         timetable = _hourly(random) if random.random() < SHARE_OF_JOBS else deploys
-        for number in range(random.choice(TOPICS_EACH)):
+        for number in range(random.choice(TOPICS_PER_APPLICATION)):
             topic = f"app{application}-{number}"
-            logs = clients.add_topic(topic, random.choice(PARTITIONS))
+            logs = clients.add_topic(topic, random.choice(PARTITION_COUNTS))
             clients.add_producer(Producer(logs, timetable, random))
             for _ in range(random.choice((0, 1, 1, 2))):
                 _add_consumer(clients, topic, deploys, random)

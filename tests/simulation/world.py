@@ -1,7 +1,7 @@
 """Assemble the simulated cluster, inject its faults, and run the tool on it."""
 
 import re
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
@@ -54,7 +54,7 @@ from tests.simulation.schedule import (
     Signal,
     TaskBehaviour,
 )
-from tests.simulation.servers import SESSION_S, Server
+from tests.simulation.servers import RUNNING, SESSION_S, Server
 from tests.simulation.ssh import SimulatedSshHost
 from tests.simulation.workloads import add_mixed_workload
 from tests.simulation.zookeeper import TOOL_SESSION_S, Ensemble
@@ -63,7 +63,7 @@ from tests.support.fakes.common import CapturedOutput, FakeReportFile
 from tests.support.readers.last_lines import Ending, ending_of
 from tests.support.strict import StrictAttributes
 
-AFTERWARDS_S = 600.0  # how long the simulation continues after the run
+AFTER_RUN_S = 600.0  # how long the simulation continues after the run
 KRAFT_SESSION_S = 9.0  # Kafka's broker.session.timeout.ms
 MAX_HIDDEN_LAG_S = 10.0  # the maximum age of stale metadata that a broker presents as current
 VOTERS = 3  # the maximum number of voters
@@ -83,34 +83,41 @@ KRAFT_ONLY_FAULTS = (
 
 def jvm_of(server: Server, now: float) -> Jvm:
     """Return a broker's JVM as its metrics report it."""
-    life = server.jvm
-    uptime_ms = round((now - life.started_at) * 1000)
-    return Jvm(life.start_ms, uptime_ms, life.pid)
+    jvm = server.jvm
+    uptime_ms = round((now - jvm.started_at) * 1000)
+    return Jvm(jvm.start_ms, uptime_ms, jvm.pid)
 
 
 def make_nodes(world: "World") -> list[Node]:
     """Return the nodes of a KRaft cluster: the brokers, then the dedicated controllers."""
     schedule = world.schedule
-    natures, voters = list(schedule.brokers), schedule.voters
+    brokers = list(schedule.brokers)
+    voters = schedule.voters
     if schedule.combined:
-        natures += [BrokerBehaviour()] * (voters - len(natures))
-        return [Node(world, place, one, True, place < voters) for place, one in enumerate(natures)]
-    brokers = [Node(world, place, one, True, False) for place, one in enumerate(natures)]
-    controllers = [*schedule.controllers, *[BrokerBehaviour()] * voters][:voters]
-    return [
-        *brokers,
-        *(Node(world, len(brokers) + i, one, False, True) for i, one in enumerate(controllers)),
-    ]
+        brokers += [BrokerBehaviour()] * (voters - len(brokers))
+        controllers = []
+    else:
+        controllers = [*schedule.controllers, *[BrokerBehaviour()] * voters][:voters]
+
+    nodes = []
+    for index, behaviour in enumerate(brokers):
+        is_voter = schedule.combined and index < voters
+        nodes.append(Node(world, index, behaviour, is_broker=True, is_voter=is_voter))
+    for index, behaviour in enumerate(controllers, start=len(brokers)):
+        nodes.append(Node(world, index, behaviour, is_broker=False, is_voter=True))
+    return nodes
 
 
 class Task(StrictAttributes):
     def __init__(self, world: "World", job: TaskBehaviour, when: str) -> None:
-        self._world, self._job, self.when = world, job, when
+        self._world = world
+        self._behaviour = job
+        self.when = when
 
     def run(self, host: str) -> None:
-        self._world.clock.sleep(self._job.duration_s)
+        self._world.clock.sleep(self._behaviour.duration_s)
         self._world.busy_until = self._world.clock.now()
-        if self._job.fails:
+        if self._behaviour.fails:
             self._world.task_failures.append(self._world.clock.now())
             raise RuntimeError("the task failed")
         self._world.tasks_done.append((self.when, int(host.removeprefix("n"))))
@@ -144,8 +151,8 @@ class ReportFile(FakeReportFile):
 class PausableReport(Report):
     """A report through which the operator can hold the run with the p key."""
 
-    def __init__(self, world: "World", *lines: Any, **more: Any) -> None:
-        super().__init__(*lines, **more)
+    def __init__(self, world: "World", *lines: Any, **options: Any) -> None:
+        super().__init__(*lines, **options)
         self._world = world
 
     def is_held(self) -> bool:
@@ -165,23 +172,25 @@ class RecordingWatch(ClusterWatch):
         finally:
             self.world.is_checking = False
             self.world.checks.append((began, self.world.clock.now()))
-            for one in self.world.proxies if self.world.is_kraft else ():
-                one.fresh_responses += one.read_at >= began
+            if self.world.is_kraft:
+                for request_log in self.world.proxies:
+                    if request_log.read_at >= began:
+                        request_log.fresh_responses += 1
 
-    def blocking_partitions(self, ids: Collection[int], *how: Any) -> Any:
+    def blocking_partitions(self, ids: Collection[int], *args: Any) -> Any:
         if ids:
             self.world.placement_read_at = self.world.clock.now()
-        return super().blocking_partitions(ids, *how)
+        return super().blocking_partitions(ids, *args)
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         check = self.before_stop.check
 
-        def noted_check(*how: Any) -> Any:
+        def recording_check(*args: Any) -> Any:
             self.world.last_gate_check_at = self.world.clock.now()
-            return check(*how)
+            return check(*args)
 
-        self.before_stop.check = noted_check
+        self.before_stop.check = recording_check
 
 
 class RecordingRoll(Roll):
@@ -233,9 +242,9 @@ class World(StrictAttributes):
         self.roll: Any = None  # set when a run begins
         self.has_begun = False  # the preflight is over
         self._czxid = 10
-        self.registry_down_until = self.registry_unreachable_until = (
-            self.metadata_unreadable_until
-        ) = 0.0
+        self.registry_down_until = 0.0
+        self.registry_unreachable_until = 0.0
+        self.metadata_unreadable_until = 0.0
         self.reassigned_until = 0.0  # a partition is being reassigned until then
         self.is_kraft = self.schedule.registry == KRAFT
         self.session_s = KRAFT_SESSION_S if self.is_kraft else SESSION_S
@@ -247,11 +256,11 @@ class World(StrictAttributes):
         self.placement_read_at = 0.0  # when the partition placement was last requested
         self.last_ping = (0.0, 0.0)  # the start and end times of the last quick ping of the brokers
         self.busy_until = 0.0
-        # ``calm`` disables further faults, and ``is_over`` means that the tool has exited.
-        self.faults_disabled = self.is_over = False
+        self.faults_disabled = False
+        self.is_over = False  # the tool has exited
         self.nodes = make_nodes(self) if self.is_kraft else []
         self.servers: Sequence[Server] = self.nodes or [
-            Server(self, place, nature) for place, nature in enumerate(self.schedule.brokers)
+            Server(self, index, behaviour) for index, behaviour in enumerate(self.schedule.brokers)
         ]
         self.background = Background(self)
         self.clients = Clients(self) if self.schedule.has_clients else None
@@ -265,7 +274,7 @@ class World(StrictAttributes):
         self.ensemble = Ensemble(self, self.schedule.background_load.round_trip_s)
         self.metadata = MetadataHistory(self.servers, self.schedule.replication_factor)
         if self.is_kraft:
-            self.controllers = Controllers(self, [one for one in self.nodes if one.is_voter])
+            self.controllers = Controllers(self, [node for node in self.nodes if node.is_voter])
             self.proxies = [RequestLog() for _ in self.nodes]
             self.groups = Groups(self)
         self.registry: Any = KraftRegistry(self) if self.is_kraft else ZooKeeperRegistry(self)
@@ -276,10 +285,8 @@ class World(StrictAttributes):
         self.clock.no_threads = lambda: self.no_threads
         self.check_command_fails_until = 0.0
         self.report_write_blocks_s = 0.0
-        self.last_blocked_write = (
-            0.0,
-            0.0,
-        )  # the start and end times of the last blocked report write
+        # The start and end times of the last blocked report write.
+        self.last_blocked_write = (0.0, 0.0)
         self.report.file = self.report_file  # type: ignore[assignment]
         self.signals = Signals(self.report.signal, self.clock)
         self._health_history: list[tuple[float, bool]] = [(0.0, True)]
@@ -306,12 +313,13 @@ class World(StrictAttributes):
         return self.is_kraft or self.schedule.has_usable_listener
 
     def _machines(self) -> list[Machine]:
-        shared = self.schedule.nodes_on_first_host
-        together, alone = [*self.servers[:shared]], self.servers[shared:]
-        return [Machine(self, together), *(Machine(self, [one]) for one in alone)]
+        shared_count = self.schedule.nodes_on_first_host
+        on_first_host = [*self.servers[:shared_count]]
+        on_own_hosts = self.servers[shared_count:]
+        return [Machine(self, on_first_host), *(Machine(self, [server]) for server in on_own_hosts)]
 
     def machine_of(self, server: Server) -> Machine:
-        return next(one for one in self.machines if server in one.servers)
+        return next(machine for machine in self.machines if server in machine.servers)
 
     def guards_of(self, server: Server) -> list[GuardScript]:
         return self.machine_of(server).guards[server]
@@ -320,13 +328,16 @@ class World(StrictAttributes):
         return SimulatedSshHost(self, self.machine_of(server), server)
 
     def _host(self, server: Server) -> Host:
-        name, tasks = unit_of(server), self.tasks.post_stop
+        name = unit_of(server)
+        tasks = self.tasks.post_stop
         return Host(
             self.ssh_host_for(server),
             f"service {name} stop",
             f"service {name} {'restart' if server.behaviour.start_is_restart else 'start'}",
             node=self._node(server),
-            while_stopped={one.option: one.command for one in tasks if isinstance(one, Upgrade)},
+            while_stopped={
+                task.option: task.command for task in tasks if isinstance(task, Upgrade)
+            },
             has_tasks=bool(tasks),
             clock=self.clock,
         )
@@ -354,10 +365,10 @@ class World(StrictAttributes):
 
     def name_of(self, node_id: int) -> str:
         """Return the host name under which the cluster knows a node."""
-        is_neighbour = (
+        shares_first_host = (
             node_id <= self.schedule.nodes_on_first_host and self.schedule.share_host_name
         )
-        return "n1" if is_neighbour else f"n{node_id}"
+        return "n1" if shares_first_host else f"n{node_id}"
 
     def _node(self, server: Server) -> Broker:
         name = self.name_of(server.id)
@@ -390,31 +401,39 @@ class World(StrictAttributes):
         if self.check_command_error():
             return False
         # A KRaft leader does not notice at once that it has lost its majority.
-        is_away = self.controllers.leader is None if self.is_kraft else self.is_registry_down
-        known = not is_away and not self.is_registry_unreachable
-        if self.is_kraft and not any(one.can_describe_quorum for one in self.nodes):
-            late = [one for one in self.nodes if one.is_broker and not one.appears_healthy]
-            return known and self._may_be_late(late) and not self.is_loading_coordinators
+        is_down = self.controllers.leader is None if self.is_kraft else self.is_registry_down
+        is_registry_usable = not is_down and not self.is_registry_unreachable
+        if self.is_kraft and not any(node.can_describe_quorum for node in self.nodes):
+            unhealthy_brokers = [
+                node for node in self.nodes if node.is_broker and not node.appears_healthy
+            ]
+            return (
+                is_registry_usable
+                and self._are_tolerated(unhealthy_brokers)
+                and not self.is_loading_coordinators
+            )
         if self.is_kraft:
-            return known and self.controllers.is_healthy and self._nodes_are_healthy
+            return is_registry_usable and self.controllers.is_healthy and self._nodes_are_healthy
         return (
-            known
+            is_registry_usable
             and self.controller is not None
             and all(server.is_healthy for server in self.servers)
         )
 
     @property
     def _nodes_are_healthy(self) -> bool:
-        late = [one for one in self.nodes if one.is_broker and not one.is_healthy]
-        return self._may_be_late(late) and not self.is_loading_coordinators
+        unhealthy_brokers = [node for node in self.nodes if node.is_broker and not node.is_healthy]
+        return self._are_tolerated(unhealthy_brokers) and not self.is_loading_coordinators
 
-    def _may_be_late(self, late: list[Node]) -> bool:
+    def _are_tolerated(self, unhealthy_brokers: list[Node]) -> bool:
         """Return whether these unhealthy brokers are tolerated.
 
         At most one is, if it is merely out of sync and still to be restarted, as that may fix it.
         """
-        return not late or (
-            len(late) == 1 and late[0] in self.planned and late[0].is_only_out_of_sync
+        return not unhealthy_brokers or (
+            len(unhealthy_brokers) == 1
+            and unhealthy_brokers[0] in self.planned
+            and unhealthy_brokers[0].is_only_out_of_sync
         )
 
     @property
@@ -422,22 +441,22 @@ class World(StrictAttributes):
         """Whether coordinators are loading in the process that replaced the one stopped last."""
         if not self.stops:
             return False
-        sent = self.stops[-1]
-        since = [life for life in sent.server.jvms if life.started_at >= sent.at]
-        node = self.nodes[sent.server.id - 1]
-        return len(since) == 1 and node.is_broker and node.is_loading_coordinators
+        stop = self.stops[-1]
+        new_jvms = [jvm for jvm in stop.server.jvms if jvm.started_at >= stop.at]
+        node = self.nodes[stop.server.id - 1]
+        return len(new_jvms) == 1 and node.is_broker and node.is_loading_coordinators
 
     def can_finish_shutdown(self, node: Node) -> bool:
         """Return whether a broker can complete its controlled shutdown.
 
         That requires a working quorum, and that no other broker lags.
         """
-        others = [one for one in self.nodes if one is not node and one.is_broker]
-        lagging = any(one.lags for one in others if one.czxid is not None and one.alive)
+        others = [broker for broker in self.nodes if broker is not node and broker.is_broker]
+        lagging = any(broker.lags for broker in others if broker.czxid is not None and broker.alive)
         return self.controllers.can_commit and not lagging
 
     def record_state(self) -> None:
-        """Record whether the cluster is healthy (`whole`). Call this after any state change."""
+        """Record whether the cluster is healthy. Call this after any state change."""
         if self.is_kraft:
             self.controllers.record_changes()
             self.groups.follow()
@@ -449,10 +468,10 @@ class World(StrictAttributes):
 
     def was_healthy(self, since: float, until: float) -> bool:
         """Return whether the cluster was healthy at any moment between the two times."""
-        ends = [at for at, _ in self._health_history[1:]] + [FOREVER]
+        end_times = [at for at, _ in self._health_history[1:]] + [FOREVER]
         return any(
-            whole and at <= until and end >= since
-            for (at, whole), end in zip(self._health_history, ends, strict=True)
+            is_healthy and at <= until and ended_at >= since
+            for (at, is_healthy), ended_at in zip(self._health_history, end_times, strict=True)
         )
 
     def unhealthy_s(self, since: float, until: float) -> float:
@@ -460,13 +479,17 @@ class World(StrictAttributes):
 
         This includes under-replicated background partitions that the options do not tolerate.
         """
-        schedule, seconds = self.schedule, 0
+        schedule = self.schedule
+        seconds = 0
         for at in range(int(since), int(until)):
-            lagging = [
-                extra for extra in self.background.at(at) if extra.out_of_sync and not extra.adding
-            ]
-            blips = [extra for extra in lagging if extra.topic not in schedule.accepted_topics]
-            seconds += bool(blips and not schedule.isr_grace_s) or not self.was_healthy(at, at)
+            has_blip = any(
+                partition.out_of_sync
+                and not partition.adding
+                and partition.topic not in schedule.accepted_topics
+                for partition in self.background.at(at)
+            )
+            if (has_blip and not schedule.isr_grace_s) or not self.was_healthy(at, at):
+                seconds += 1
         return seconds
 
     def next_czxid(self) -> int:
@@ -491,31 +514,29 @@ class World(StrictAttributes):
 
         This is called each time the tool observes the broker.
         """
-        away = (
+        is_unreachable = (
             self.is_registry_down
             or self.is_registry_unreachable
             or self.machine_of(self.servers[place]).is_down
         )
-        if away or self.servers[place].alive or self.proxies[place].is_faulty:
+        if is_unreachable or self.servers[place].alive or self.proxies[place].is_faulty:
             self.start_exempt_at[place] = self.clock.now()
 
     # The tool's commands
     def on_stop_command(self, server: Server) -> None:
-        sent = SentCommand(
+        sent_at = self.clock.time - self.machine_of(server).request_latency_s
+        stop = SentCommand(
             server,
-            self.clock.now(),
-            server.jvm if server.alive else None,
-            tuple(self.checks),
-            self.proxies[server.id - 1].read_at,
-            any(
-                at <= self.clock.time - self.machine_of(server).request_latency_s
-                for at, _ in self.signalled
-            ),
-            self.lock.held_at,
-            self.lock.lost_between,
-            self.report_file.on_disk,
+            at=self.clock.now(),
+            jvm=server.jvm if server.alive else None,
+            checks=tuple(self.checks),
+            read_at=self.proxies[server.id - 1].read_at,
+            signalled=any(at <= sent_at for at, _ in self.signalled),
+            lock_confirmed_at=self.lock.held_at,
+            lock_lost_between=self.lock.lost_between,
+            report_on_disk=self.report_file.on_disk,
             may_kill_until=self.clock.now() + server.behaviour.stop.may_kill_for_s,
-            fresh_responses=self._news(),
+            fresh_responses=self._take_fresh_responses(),
             is_voter=self.is_kraft and self.nodes[server.id - 1].is_voter,
             process_searched_at=self.machine_of(server).process_searched_at[server],
             batch=len(self.batches),
@@ -524,27 +545,28 @@ class World(StrictAttributes):
             last_gate_check_at=self.last_gate_check_at,
             marker=self.lock.marker,
         )
-        self.stops.append(sent)
+        self.stops.append(stop)
         self._schedule_faults_after_stop(len(self.stops))
 
-    def _news(self) -> int:
+    def _take_fresh_responses(self) -> int:
         """Return the fewest fresh responses the checks got from any node since the last batch."""
-        before = self.stops[-1] if self.stops else None
-        if before is not None and before.batch == len(self.batches):
-            return before.fresh_responses
-        news = min(self.proxies[one - 1].fresh_responses for one in self.known_nodes)
+        previous_stop = self.stops[-1] if self.stops else None
+        if previous_stop is not None and previous_stop.batch == len(self.batches):
+            return previous_stop.fresh_responses
+        fewest = min(self.proxies[node_id - 1].fresh_responses for node_id in self.known_nodes)
         for proxy in self.proxies:
             proxy.fresh_responses = 0
-        return news
+        return fewest
 
     def on_start_command(self, server: Server, deed: CommandBehaviour) -> None:
         self.start_exempt_at[server.id - 1] = self.clock.now()
-        now, life = self.clock.now(), server.jvm if server.alive else None
+        now = self.clock.now()
+        jvm = server.jvm if server.alive else None
         self.starts.append(
             SentCommand(
                 server,
                 now,
-                life,
+                jvm,
                 runs_until=now + deed.duration_s,
                 is_visible_on_host=deed.is_visible_on_host,
                 may_kill_until=now + deed.may_kill_for_s,
@@ -556,98 +578,123 @@ class World(StrictAttributes):
         for fault in self.schedule.faults:
             if fault.after_stop == stop:
                 self.clock.call_later(fault.delay_s, partial(self._trigger_fault, fault))
-        for after, at in self.schedule.operator.pause_key_presses:
-            if after == stop:
-                self.clock.call_later(at, self._press)
-        for one in self.schedule.signals:
-            if one.after_stop == stop:
-                self.clock.call_later(one.delay_s, partial(self._signal, one))
+        for after_stop, delay_s in self.schedule.operator.pause_key_presses:
+            if after_stop == stop:
+                self.clock.call_later(delay_s, self._press_pause_key)
+        for signal in self.schedule.signals:
+            if signal.after_stop == stop:
+                self.clock.call_later(signal.delay_s, partial(self._signal, signal))
 
-    def _signal(self, one: Signal) -> None:
+    def _signal(self, signal: Signal) -> None:
         if self.faults_disabled:
             return
-        if one.kill:
+        if signal.kill:
             self.clock.is_killed = True
             raise Killed
-        self.signalled.append((self.clock.now(), one.number))
-        self.signals.handle(one.number)
+        self.signalled.append((self.clock.now(), signal.number))
+        self.signals.handle(signal.number)
 
     def _trigger_fault(self, fault: Fault) -> None:
         if self.faults_disabled:
             return
         restarting = self.stops[-1].server.id - 1 if self.stops else 0
-        place = restarting if fault.node_index is None else fault.node_index % len(self.servers)
-        server, until = self.servers[place], self.clock.now() + fault.duration_s
-        self._inject_fault(fault, server, self.machine_of(server), self.proxies[place], until)
+        index = restarting if fault.node_index is None else fault.node_index % len(self.servers)
+        server = self.servers[index]
+        until = self.clock.now() + fault.duration_s
+        self._inject_fault(fault, server, self.machine_of(server), self.proxies[index], until)
         self.record_state()
         self.clock.call_later(fault.duration_s, self.record_state)
 
-    def _inject_fault(
+    def _inject_fault(  # noqa: C901 (one case for each kind of fault)
         self, fault: Fault, server: Server, host: Machine, proxy: Proxy | RequestLog, until: float
     ) -> None:
         if fault.kind in KRAFT_ONLY_FAULTS:
             if self.is_kraft:
                 self._inject_kraft_fault(fault, self.nodes[server.id - 1], host, until)
             return
-        deeds: dict[FaultKind, Callable[[], Any]] = {
-            FaultKind.CRASHES: lambda: server.crash(server.jvm),
-            FaultKind.FREEZES: lambda: server.freeze(fault.duration_s),
-            FaultKind.RESTARTED_EXTERNALLY: server.restart_externally,
-            FaultKind.STARTED_EXTERNALLY: server.start_externally,
-            FaultKind.SSH_REFUSED: lambda: host.become_unreachable(fault.duration_s, is_slow=False),
-            FaultKind.SSH_TIMES_OUT: lambda: host.become_unreachable(
-                fault.duration_s, is_slow=True
-            ),
-            FaultKind.SSH_CUT: host.cut_connections,
-            FaultKind.HOST_QUERY_LOST: lambda: host.drops_next_query.add(server),
-            FaultKind.THREADS_EXHAUSTED: lambda: setattr(self, "threads_exhausted_until", until),
-            FaultKind.TOOL_SUSPENDED: lambda: self._stand_still(fault.duration_s),
-            FaultKind.REPORT_WRITE_BLOCKS: lambda: setattr(
-                self, "report_write_blocks_s", fault.duration_s
-            ),
-            FaultKind.PROXY_STALE: lambda: setattr(proxy, "stale_until", until),
-            FaultKind.PROXY_GARBAGE: lambda: setattr(proxy, "garbage_until", until),
-            FaultKind.PROXY_DOWN: lambda: setattr(proxy, "down_until", until),
-            FaultKind.ZOOKEEPER_DOWN: lambda: setattr(self, "registry_down_until", until),
-            FaultKind.REGISTRY_UNREACHABLE: lambda: self._disconnect_tool(until),
-            FaultKind.ALL_SESSIONS_EXPIRE: self._lose_sessions,
-            FaultKind.LOCK_SESSION_EXPIRES: self._lose_our_session,
-            FaultKind.LOCK_STOLEN: self._lose_lock,
-            FaultKind.CHECK_COMMAND_FAILS: lambda: setattr(
-                self, "check_command_fails_until", until
-            ),
-        }
-        deeds[fault.kind]()
+        match fault.kind:
+            case FaultKind.CRASHES:
+                server.crash(server.jvm)
+            case FaultKind.FREEZES:
+                server.freeze(fault.duration_s)
+            case FaultKind.RESTARTED_EXTERNALLY:
+                server.restart_externally()
+            case FaultKind.STARTED_EXTERNALLY:
+                server.start_externally()
+            case FaultKind.SSH_REFUSED:
+                host.become_unreachable(fault.duration_s, is_slow=False)
+            case FaultKind.SSH_TIMES_OUT:
+                host.become_unreachable(fault.duration_s, is_slow=True)
+            case FaultKind.SSH_CUT:
+                host.cut_connections()
+            case FaultKind.HOST_QUERY_LOST:
+                host.drops_next_query.add(server)
+            case FaultKind.THREADS_EXHAUSTED:
+                self.threads_exhausted_until = until
+            case FaultKind.TOOL_SUSPENDED:
+                self._suspend_tool(fault.duration_s)
+            case FaultKind.REPORT_WRITE_BLOCKS:
+                self.report_write_blocks_s = fault.duration_s
+            case FaultKind.PROXY_STALE:
+                proxy.stale_until = until
+            case FaultKind.PROXY_GARBAGE:
+                proxy.garbage_until = until
+            case FaultKind.PROXY_DOWN:
+                proxy.down_until = until
+            case FaultKind.ZOOKEEPER_DOWN:
+                self.registry_down_until = until
+            case FaultKind.REGISTRY_UNREACHABLE:
+                self._disconnect_tool(until)
+            case FaultKind.ALL_SESSIONS_EXPIRE:
+                self._expire_all_sessions()
+            case FaultKind.LOCK_SESSION_EXPIRES:
+                self._expire_lock_session()
+            case FaultKind.LOCK_STOLEN:
+                self._steal_lock()
+            case FaultKind.CHECK_COMMAND_FAILS:
+                self.check_command_fails_until = until
+            case _:
+                raise NotImplementedError(fault.kind)
 
-    def _inject_kraft_fault(self, fault: Fault, node: Node, host: Machine, until: float) -> None:
+    def _inject_kraft_fault(  # noqa: C901 (one case for each kind of fault)
+        self, fault: Fault, node: Node, host: Machine, until: float
+    ) -> None:
         voters = self.controllers.voters
-        voter = voters[fault.node_index % len(voters)] if fault.node_index is not None else None
-        voter = voter or (node if node.is_voter else voters[0])
-        lasts = fault.duration_s
-        deeds: dict[FaultKind, Callable[[], Any]] = {
-            FaultKind.VOTER_CRASHES: lambda: self._crash_voter(voter, lasts),
-            FaultKind.VOTER_FREEZES: lambda: voter.freeze(lasts),
-            FaultKind.VOTER_LAGS: lambda: voter.lag(lasts),
-            FaultKind.QUORUM_LOST: lambda: setattr(self.controllers, "cut_until", until),
-            FaultKind.FENCED: lambda: node.fence(min(lasts, 30.0)),
-            FaultKind.METADATA_LAGS: lambda: node.lag(lasts),
-            FaultKind.HIDDEN_STALE_METADATA: lambda: node.serve_stale_metadata(
-                min(lasts, MAX_HIDDEN_LAG_S)
-            ),
-            FaultKind.METADATA_UNREADABLE: lambda: setattr(
-                self, "metadata_unreadable_until", until
-            ),
-            FaultKind.DUPLICATE_PROCESS: lambda: setattr(host, "duplicate_process_until", until),
-            FaultKind.OUT_OF_SYNC: lambda: node.fall_out_of_sync(lasts),
-        }
-        deeds[fault.kind]()
+        if fault.node_index is None:
+            voter = node if node.is_voter else voters[0]
+        else:
+            voter = voters[fault.node_index % len(voters)]
 
-    def _crash_voter(self, voter: Node, lasts: float) -> None:
-        """Crash a voter, and start it again after ``lasts`` seconds, outside the tool."""
+        match fault.kind:
+            case FaultKind.VOTER_CRASHES:
+                self._crash_voter(voter, fault.duration_s)
+            case FaultKind.VOTER_FREEZES:
+                voter.freeze(fault.duration_s)
+            case FaultKind.VOTER_LAGS:
+                voter.lag(fault.duration_s)
+            case FaultKind.QUORUM_LOST:
+                self.controllers.cut_until = until
+            case FaultKind.FENCED:
+                node.fence(min(fault.duration_s, 30.0))
+            case FaultKind.METADATA_LAGS:
+                node.lag(fault.duration_s)
+            case FaultKind.HIDDEN_STALE_METADATA:
+                node.serve_stale_metadata(min(fault.duration_s, MAX_HIDDEN_LAG_S))
+            case FaultKind.METADATA_UNREADABLE:
+                self.metadata_unreadable_until = until
+            case FaultKind.DUPLICATE_PROCESS:
+                host.duplicate_process_until = until
+            case FaultKind.OUT_OF_SYNC:
+                node.fall_out_of_sync(fault.duration_s)
+            case _:
+                raise NotImplementedError(fault.kind)
+
+    def _crash_voter(self, voter: Node, duration_s: float) -> None:
+        """Crash a voter, and start it again after ``duration_s``, outside the tool."""
         voter.crash(voter.jvm)
-        self.clock.call_later(lasts, voter.launch)
+        self.clock.call_later(duration_s, voter.launch)
 
-    def _stand_still(self, seconds: float) -> None:
+    def _suspend_tool(self, seconds: float) -> None:
         if seconds > TOOL_SESSION_S:
             self.ensemble.lose_our_session()
         self.clock.suspend_tool(seconds)
@@ -656,18 +703,18 @@ class World(StrictAttributes):
         self.registry_unreachable_until = until
         self.clock.call_later(TOOL_SESSION_S, self.ensemble.lose_our_session_if_silent)
 
-    def _lose_our_session(self) -> None:
+    def _expire_lock_session(self) -> None:
         self.ensemble.lose_our_session()
         if self.is_kraft:
             self.groups.lose_group_state()
 
-    def _lose_sessions(self) -> None:
-        self._lose_our_session()
+    def _expire_all_sessions(self) -> None:
+        self._expire_lock_session()
         for server in self.servers:
             server.lose_session()
 
-    def _lose_lock(self) -> None:
-        self._lose_our_session()
+    def _steal_lock(self) -> None:
+        self._expire_lock_session()
         if self.is_kraft:
             self.groups.steal_lock({**HOLDER, "user": "bob"})
         else:
@@ -712,13 +759,15 @@ class World(StrictAttributes):
         if self.is_over:  # this is not the first run on this world
             self.lock = RecordingLock(self, self.lock.marker)
         self.is_over = False
-        end = self._end(self._status())
-        self.faults_disabled = self.is_over = True
-        self.clock.sleep(AFTERWARDS_S)
-        end.eventually_up = self._up()
-        return end
+        result = self._make_result(self._run_tool())
+        self.faults_disabled = True
+        self.is_over = True
+        self.clock.sleep(AFTER_RUN_S)
+        result.eventually_up = self._up_ids()
+        return result
 
-    def _status(self) -> int | None:
+    def _run_tool(self) -> int | None:
+        """Run the tool, and return its exit code, or None if it was killed."""
         self.roll = self.make_roll()
         try:
             outcome = self.restart_plan()
@@ -747,26 +796,30 @@ class World(StrictAttributes):
         for machine in self.machines:
             machine.cut_connections()
 
-    def _end(self, status: int | None) -> RunResult:
-        defect = next((line for line in self.console.lines if "Traceback" in line), "")
+    def _make_result(self, exit_code: int | None) -> RunResult:
+        traceback = next((line for line in self.console.lines if "Traceback" in line), "")
         registered = frozenset(server.id for server in self.servers if server.czxid is not None)
-        away = self.is_registry_down or self.is_registry_unreachable
+        is_unreachable = self.is_registry_down or self.is_registry_unreachable
         stopping = frozenset(
-            one.id for one in self.servers if one.registered and one.jvm.is_stop_requested
+            server.id
+            for server in self.servers
+            if server.registered and server.jvm.is_stop_requested
         )
         return RunResult(
-            status,
-            self.clock.now(),
-            self._up(),
-            registered,
-            away,
-            internal_error=defect,
+            exit_code,
+            at=self.clock.now(),
+            up_at_exit=self._up_ids(),
+            registered=registered,
+            is_registry_down=is_unreachable,
+            internal_error=traceback,
             stopping=stopping,
         )
 
-    def _up(self) -> frozenset[int]:
+    def _up_ids(self) -> frozenset[int]:
         if self.is_kraft:  # a temporarily fenced broker is not down
-            return frozenset(one.id for one in self.nodes if one.alive and one.jvm.state == 3)
+            return frozenset(
+                node.id for node in self.nodes if node.alive and node.jvm.state == RUNNING
+            )
         return frozenset(server.id for server in self.servers if server.registered)
 
     def make_roll(self) -> Roll:
@@ -774,7 +827,7 @@ class World(StrictAttributes):
         hosts = {node_id: self.hosts[node_id - 1] for node_id in brokers}
         schedule = self.schedule
         plan = self._plan(brokers)
-        self.planned = [self.servers[one.id - 1] for one in plan]
+        self.planned = [self.servers[node.id - 1] for node in plan]
         roll = RecordingRoll(
             brokers=brokers,
             hosts=hosts,
@@ -800,7 +853,7 @@ class World(StrictAttributes):
             pace=self._pace(),
             ask=None if schedule.operator.confirms is None else self._ask,
         )
-        for node_id, jvm in self._first_jvms().items():
+        for node_id, jvm in self._preflight_jvms().items():
             roll.watch.history.jvms.found_by_preflight(node_id, jvm)
         roll.world = self
         roll.choose(plan)
@@ -810,9 +863,12 @@ class World(StrictAttributes):
         operator = self.schedule.operator
         if operator.window_s is None:
             return Pace(operator.canary, operator.pause_s)
-        end, over_at = datetime.now().astimezone(), self.began + operator.window_s
+        wall_clock_end = datetime.now().astimezone()
+        closes_at = self.began + operator.window_s
         return Pace(
-            operator.canary, operator.pause_s, Window(end, lambda: over_at - self.clock.now())
+            operator.canary,
+            operator.pause_s,
+            Window(wall_clock_end, lambda: closes_at - self.clock.now()),
         )
 
     def _ask(self, _question: str) -> bool:
@@ -820,19 +876,23 @@ class World(StrictAttributes):
         self.clock.sleep(self.schedule.operator.reply_delay_s)
         return bool(self.schedule.operator.confirms)
 
-    def _press(self) -> None:
+    def _press_pause_key(self) -> None:
         self.is_held = not self.is_held
         self.pause_key_history.append((self.clock.now(), self.is_held))
 
-    def _first_jvms(self) -> dict[int, Jvm]:
+    def _preflight_jvms(self) -> dict[int, Jvm]:
         """Return the JVMs that the preflight found.
 
         Metrics report the JVM of every broker, whereas hosts only report those in the plan.
         """
         if not self.hosts_identify_process:
-            return {one.id: jvm_of(one, self.clock.time) for one in self.servers}
-        found = {one.id: self.preflight_results[one.id - 1].process for one in self.planned}
-        return {one: process.jvm for one, process in found.items() if process and process.jvm}
+            return {server.id: jvm_of(server, self.clock.time) for server in self.servers}
+        jvms = {}
+        for server in self.planned:
+            process = self.preflight_results[server.id - 1].process
+            if process and process.jvm:
+                jvms[server.id] = process.jvm
+        return jvms
 
     def _plan(self, brokers: dict[int, Broker]) -> list[Broker]:
         if not self.is_kraft:
@@ -848,7 +908,10 @@ class World(StrictAttributes):
         sources: Any = dict(zip(brokers, self.proxies, strict=False))
         if self.is_kraft:
             ask = self.registry.serving
-            sources = {one: NoMetrics(one, ask, self.clock, REQUEST_TIMEOUT_S) for one in brokers}
+            sources = {
+                node_id: NoMetrics(node_id, ask, self.clock, REQUEST_TIMEOUT_S)
+                for node_id in brokers
+            }
         watch = RecordingWatch(
             brokers,
             self.registry,
@@ -880,17 +943,17 @@ class World(StrictAttributes):
         self, ids: Collection[int], *, timeout: float = REQUEST_TIMEOUT_S
     ) -> dict[int, MetricsReading]:
         began = self.clock.now()
-        found = read_all(ids, self.registry.serving, self.clock, timeout)
+        readings = read_all(ids, self.registry.serving, self.clock, timeout)
         if timeout < REQUEST_TIMEOUT_S:  # a quick ping, which is not part of a health check
             self.last_ping = (began, self.clock.now())
-        return found
+        return readings
 
-    def _tasks(self, when: str) -> list[Any]:
-        job: TaskBehaviour | None = getattr(self.schedule, when.replace("-", "_"))
-        if job and (job.on_host or job.reboots):
-            return [
-                Upgrade(
-                    *((REBOOT, "reboot") if job.reboots else ("--while-stopped", "upgrade")), when
-                )
-            ]
-        return [Task(self, job, when)] if job else []
+    def _tasks(self, phase: str) -> list[Any]:
+        task: TaskBehaviour | None = getattr(self.schedule, phase.replace("-", "_"))
+        if task is None:
+            return []
+        if task.reboots:
+            return [Upgrade(REBOOT, "reboot", phase)]
+        if task.on_host:
+            return [Upgrade("--while-stopped", "upgrade", phase)]
+        return [Task(self, task, phase)]

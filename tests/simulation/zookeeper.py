@@ -30,17 +30,17 @@ if TYPE_CHECKING:
     from tests.simulation.world import World
 
 TOOL_SESSION_S = 10.0  # kazoo's timeout
-ANSWER_S = 0.002
+ANSWER_S = 0.002  # how long ZooKeeper takes to respond
 
 
 @dataclass(slots=True)
-class Entry:
+class Znode:
     data: bytes
     owner: int = 0  # the session that owns an ephemeral znode
 
 
 @cache
-def _registered(host: str, protocol: str, port: int) -> bytes:
+def _registration_data(host: str, protocol: str, port: int) -> bytes:
     endpoints = [f"{protocol}://{host}:{port}"]
     return json.dumps({"host": host, "port": -1, "endpoints": endpoints}).encode()
 
@@ -49,8 +49,9 @@ class Ensemble(StrictAttributes):
     """The znodes: the brokers' registrations, and whatever the tool wrote."""
 
     def __init__(self, world: "World", round_trip: float = 0.0) -> None:
-        self._world, self._clock = world, world.clock
-        self._entries: dict[str, Entry] = {}
+        self._world = world
+        self._clock = world.clock
+        self._znodes: dict[str, Znode] = {}
         self._sequence = 0
         self.session = 1  # the id of the tool's session
         self.round_trip = round_trip
@@ -62,8 +63,8 @@ class Ensemble(StrictAttributes):
         return max(world.registry_down_until, world.registry_unreachable_until) - self._clock.time
 
     def lose_our_session(self) -> None:
-        self._entries = {
-            path: one for path, one in self._entries.items() if one.owner != self.session
+        self._znodes = {
+            path: entry for path, entry in self._znodes.items() if entry.owner != self.session
         }
         self.session += 1
 
@@ -82,10 +83,10 @@ class Ensemble(StrictAttributes):
             if self._world.controller is None:
                 raise NoNodeError
             return json.dumps({"brokerid": self._world.controller.id}).encode(), None
-        if path not in self._entries:
+        if path not in self._znodes:
             raise NoNodeError
-        found = self._entries[path]
-        return found.data, SimpleNamespace(ephemeralOwner=found.owner)
+        entry = self._znodes[path]
+        return entry.data, SimpleNamespace(ephemeralOwner=entry.owner)
 
     def _registration(self, broker_id: int) -> tuple[bytes, Any]:
         servers = self._world.servers
@@ -93,41 +94,45 @@ class Ensemble(StrictAttributes):
         if czxid is None:
             raise NoNodeError
         protocol = "PLAINTEXT" if self._world.schedule.has_usable_listener else "SASL_SSL"
-        data = _registered(self._world.name_of(broker_id), protocol, BROKER_PORT_BASE + broker_id)
+        data = _registration_data(
+            self._world.name_of(broker_id), protocol, BROKER_PORT_BASE + broker_id
+        )
         return data, SimpleNamespace(czxid=czxid)
 
     def exists(self, path: str) -> Any:
-        return self._entries.get(path)
+        return self._znodes.get(path)
 
     def children(self, path: str) -> list[str]:
         if path == IDS:
-            return [str(one.id) for one in self._world.servers if one.czxid is not None]
-        below = f"{path}/"
-        return [one.removeprefix(below) for one in self._entries if one.startswith(below)]
+            return [str(server.id) for server in self._world.servers if server.czxid is not None]
+        prefix = f"{path}/"
+        return [child.removeprefix(prefix) for child in self._znodes if child.startswith(prefix)]
 
     def create(self, path: str, data: bytes = b"", owner: int = 0, sequence: bool = False) -> str:
         if sequence:
             self._sequence += 1
             path += f"{self._sequence:010}"
-        if path in self._entries:
+        if path in self._znodes:
             raise NodeExistsError
-        self._entries[path] = Entry(data, owner)
+        self._znodes[path] = Znode(data, owner)
         return path
 
     def set(self, path: str, data: bytes) -> None:
         self.get(path)
-        self._entries[path].data = data
+        self._znodes[path].data = data
 
     def delete(self, path: str) -> None:
         self.get(path)
-        del self._entries[path]
+        del self._znodes[path]
 
 
-class Answer:
+class AsyncResult:
     """The pending result of an asynchronous request."""
 
     def __init__(self, ensemble: Ensemble, clock: Any, question: Callable[[], Any]) -> None:
-        self._ensemble, self._clock, self._question = ensemble, clock, question
+        self._ensemble = ensemble
+        self._clock = clock
+        self._request = question
         self._session = ensemble.session
         self._due = clock.time + ANSWER_S + ensemble.round_trip
 
@@ -141,7 +146,7 @@ class Answer:
                 raise KazooTimeoutError
         if self._session != self._ensemble.session:
             raise SessionExpiredError
-        return self._question()
+        return self._request()
 
 
 class Client(StrictAttributes):
@@ -151,7 +156,8 @@ class Client(StrictAttributes):
     transaction: Callable[[], Any]  # supplied by the tests of the permission check
 
     def __init__(self, ensemble: Ensemble, clock: Any) -> None:
-        self._ensemble, self._clock = ensemble, clock
+        self._ensemble = ensemble
+        self._clock = clock
         self.hosts = [("zk", 2181)]
         self.handler = SimpleNamespace(
             event_object=threading.Event, lock_object=threading.Lock, sleep_func=clock.sleep
@@ -165,32 +171,32 @@ class Client(StrictAttributes):
     def client_id(self) -> tuple[int, bytes] | None:
         return (self._ensemble.session, b"") if self.connected else None
 
-    def _ask(self, question: Callable[[], Any]) -> Answer:
-        return Answer(self._ensemble, self._clock, question)
+    def _send(self, request: Callable[[], Any]) -> AsyncResult:
+        return AsyncResult(self._ensemble, self._clock, request)
 
     def start_async(self) -> Any:
         return SimpleNamespace(wait=lambda timeout: self.connected)
 
-    def sync_async(self, path: str) -> Answer:
-        return self._ask(lambda: path)
+    def sync_async(self, path: str) -> AsyncResult:
+        return self._send(lambda: path)
 
-    def get_async(self, path: str) -> Answer:
-        return self._ask(lambda: self._ensemble.get(path))
+    def get_async(self, path: str) -> AsyncResult:
+        return self._send(lambda: self._ensemble.get(path))
 
-    def get_children_async(self, path: str) -> Answer:
-        return self._ask(lambda: self._ensemble.children(path))
+    def get_children_async(self, path: str) -> AsyncResult:
+        return self._send(lambda: self._ensemble.children(path))
 
-    def exists_async(self, path: str) -> Answer:
-        return self._ask(lambda: self._ensemble.exists(path))
+    def exists_async(self, path: str) -> AsyncResult:
+        return self._send(lambda: self._ensemble.exists(path))
 
-    def set_async(self, path: str, data: bytes) -> Answer:
-        return self._ask(lambda: self._ensemble.set(path, data))
+    def set_async(self, path: str, data: bytes) -> AsyncResult:
+        return self._send(lambda: self._ensemble.set(path, data))
 
-    def create_async(self, path: str, data: bytes) -> Answer:
-        return self._ask(lambda: self._ensemble.create(path, data))
+    def create_async(self, path: str, data: bytes) -> AsyncResult:
+        return self._send(lambda: self._ensemble.create(path, data))
 
-    def delete_async(self, path: str) -> Answer:
-        return self._ask(lambda: self._ensemble.delete(path))
+    def delete_async(self, path: str) -> AsyncResult:
+        return self._send(lambda: self._ensemble.delete(path))
 
     # The methods that kazoo's lock recipe uses
 
@@ -198,11 +204,11 @@ class Client(StrictAttributes):
         return Lock(self, path, identifier)
 
     def ensure_path(self, _path: str) -> None:
-        self._ask(lambda: None).get()
+        self._send(lambda: None).get()
 
     def create(self, path: str, data: bytes, ephemeral: bool, sequence: bool) -> str:
         owner = self._ensemble.session if ephemeral else 0
-        return str(self._ask(lambda: self._ensemble.create(path, data, owner, sequence)).get())
+        return str(self._send(lambda: self._ensemble.create(path, data, owner, sequence)).get())
 
     def get_children(self, path: str) -> list[str]:
         return list(self.get_children_async(path).get())

@@ -14,13 +14,15 @@ class Sleeps:
 
     def __init__(self) -> None:
         self._too_long: list[tuple[float, float]] = []  # the duration and end time of each sleep
-        self._left_behind: set[int] = set()
-        sys.addaudithook(self._hear)
+        self._leftover_threads: set[int] = set()
+        sys.addaudithook(self._audit_hook)
 
     def begin(self) -> None:
         """Forget earlier tests, and ignore the threads that they left running."""
         main = threading.main_thread()
-        self._left_behind = {one.ident or 0 for one in threading.enumerate() if one is not main}
+        self._leftover_threads = {
+            thread.ident or 0 for thread in threading.enumerate() if thread is not main
+        }
         self._too_long = []
 
     def check(self) -> None:
@@ -29,19 +31,19 @@ class Sleeps:
         A thread that is still asleep has not delayed the test, and is ignored.
         """
         now = time.monotonic()
-        too_long = [seconds for seconds, end in self._too_long if end <= now]
+        too_long = [seconds for seconds, ends_at in self._too_long if ends_at <= now]
         self._too_long = []
         if too_long:
             pytest.fail(
-                f"this test called time.sleep for {max(too_long):g} s, and may for "
-                f"{LONGEST_SLEEP_S:g} s at most: hand in a clock, or a shorter limit",
+                f"this test called time.sleep for {max(too_long):g} s, but the limit is "
+                f"{LONGEST_SLEEP_S:g} s: inject a clock, or use a shorter timeout",
                 pytrace=False,
             )
 
-    def _hear(self, event: str, arguments: tuple[float, ...]) -> None:
+    def _audit_hook(self, event: str, arguments: tuple[float, ...]) -> None:
         if (
             event == "time.sleep"
             and arguments[0] > LONGEST_SLEEP_S
-            and threading.get_ident() not in self._left_behind
+            and threading.get_ident() not in self._leftover_threads
         ):
             self._too_long.append((arguments[0], time.monotonic() + arguments[0]))

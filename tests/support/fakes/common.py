@@ -59,7 +59,7 @@ class CapturedOutput(StrictAttributes, Writer):
         self.errors: list[str] = []
 
     def put(self, item: Any) -> None:
-        written = [(to, text) for to, text in plain(item) if to != TERMINAL]
+        written = [(descriptor, text) for descriptor, text in plain(item) if descriptor != TERMINAL]
         self.lines += [text for _, text in written]
         self.errors += [text for descriptor, text in written if descriptor == STDERR]
 

@@ -22,8 +22,10 @@ from kafka_rolling_restart.registry.kafka.client import KafkaUnavailable
 from tests.support.fakes.kafka import code_of
 from tests.support.strict import StrictAttributes
 
-SHORTEST_S, LONGEST_S = 6.0, 1800.0  # Kafka's default limits for the session timeout
-STEP_S = 0.002  # the polling interval of a waiting member, in real time
+# Kafka's default limits for the session timeout
+MIN_SESSION_S = 6.0
+MAX_SESSION_S = 1800.0
+POLL_S = 0.002  # the polling interval of a waiting member, in real time
 MAX_ADVANCE_S = 1.0  # less than the shortest timeout of the lock
 
 
@@ -100,11 +102,11 @@ class Group(StrictAttributes):
     members: dict[str, Member] = field(default_factory=dict)
     pending: set[str] = field(default_factory=set)
     assignments: dict[str, bytes] = field(default_factory=dict)
-    deadline: float = 0.0  # of the rebalance
-    not_before: float = 0.0
+    deadline: float = 0.0  # when the rebalance completes without the missing members
+    not_before: float = 0.0  # the earliest time at which the rebalance can complete
 
 
-def _answer(error: str = "", **fields: object) -> SimpleNamespace:
+def _response(error: str = "", **fields: object) -> SimpleNamespace:
     return SimpleNamespace(error_code=code_of(error), **fields)
 
 
@@ -120,62 +122,74 @@ class FakeGroups(StrictAttributes):
         delay: Callable[[], None] = lambda: None,
     ) -> None:
         self.clock = clock
-        self.addresses: list[Address] = [(f"b{one}", 9092) for one in range(1, count + 1)]
+        self.addresses: list[Address] = [
+            (f"b{broker_id}", 9092) for broker_id in range(1, count + 1)
+        ]
         self.coordinator = self.addresses[0]
         self.down: set[Address] = set()
         self.frozen: set[Address] = set()
         self.denied = False
-        self.shortest_s = SHORTEST_S
+        self.shortest_s = MIN_SESSION_S
         self.initial_delay_s = 0.0  # the delay before the first members of a group can join
         self.has_coordinator = True
         self.loading_until = float("-inf")
         self.requests: list[str] = []
         self.lost_responses: list[str] = []  # requests that take effect, but whose response is lost
         self.text = ""  # the metadata that a run committed; it survives a coordinator move
-        self.kept_ms = 0
+        self.kept_ms = 0  # the retention time of the last commit
         self._delay = delay
         self._changed = threading.Condition()
         self._group = Group()
         self._saved = Group()  # what the next coordinator will read
         self._epoch = 0
-        self._ids = 0
+        self._last_member_number = 0
 
     # Events that a test can trigger
 
     def move_coordinator(self, loading_s: float = 0.0, to: Address | None = None) -> None:
         """Move the coordinator to another broker, which loads the last saved state."""
         with self._changed:
-            place = self.addresses.index(self.coordinator)
-            self.coordinator = to or self.addresses[(place + 1) % len(self.addresses)]
+            index = self.addresses.index(self.coordinator)
+            self.coordinator = to or self.addresses[(index + 1) % len(self.addresses)]
             self.loading_until = self.clock.now() + loading_s
             self._epoch += 1
             now = max(self.loading_until, self.clock.now())
             saved = self._saved
-            members = {one: replace(who, heard_at=now) for one, who in saved.members.items()}
+            members = {
+                member_id: replace(member, heard_at=now)
+                for member_id, member in saved.members.items()
+            }
             self._group = replace(saved, members=members, pending=set())
             self._changed.notify_all()
 
     def lose_group_state(self) -> None:
         """Lose all group state, as if the topic __consumer_offsets had been lost."""
         with self._changed:
-            self._group, self._saved = Group(), Group()
+            self._group = Group()
+            self._saved = Group()
             self._epoch += 1
             self._changed.notify_all()
 
     def steal_lock(self, holder: Mapping[str, object]) -> None:
         """Remove all members, and give the lock to another run that ``holder`` describes."""
         self.lose_group_state()
-        given = json.dumps({**holder, "holds": True}).encode()
-        other = Member("other", given, LONGEST_S, LONGEST_S, self.clock.now())
-        self._group = Group("Stable", 1, other.id, {other.id: other})
+        metadata = json.dumps({**holder, "holds": True}).encode()
+        other = Member(
+            "other",
+            metadata,
+            session_s=MAX_SESSION_S,
+            rebalance_s=MAX_SESSION_S,
+            heard_at=self.clock.now(),
+        )
+        self._group = Group("Stable", generation=1, leader=other.id, members={other.id: other})
         self._save()
 
     @property
     def members(self) -> dict[str, bytes]:
         """The group's current members, and the metadata that each joined with."""
         with self._changed:
-            self._expire()
-            return {one: who.metadata for one, who in self._group.members.items()}
+            self._expire_members()
+            return {member_id: member.metadata for member_id, member in self._group.members.items()}
 
     # Requests
 
@@ -187,161 +201,176 @@ class FakeGroups(StrictAttributes):
         return getattr(self, f"answer_{name}")(address, request, timeout)
 
     def answer_FindCoordinator(self, address: Address, request: Any, timeout: float) -> Any:
-        self._arrive(address, "find", timeout)
+        self._receive(address, "find", timeout)
         if self.denied:
-            return _answer("GROUP_AUTHORIZATION_FAILED")
+            return _response("GROUP_AUTHORIZATION_FAILED")
         if not self.has_coordinator or self.coordinator in self.down:
-            return _answer("COORDINATOR_NOT_AVAILABLE")
+            return _response("COORDINATOR_NOT_AVAILABLE")
         host, port = self.coordinator
-        return _answer(host=host, port=port)
+        return _response(host=host, port=port)
 
     def answer_DescribeGroups(self, address: Address, request: Any, timeout: float) -> Any:
-        self._arrive(address, "describe", timeout)
+        self._receive(address, "describe", timeout)
         with self._changed:
-            self._expire()
-            found = self._group
-            told = found.state == "Stable"
+            self._expire_members()
+            group = self._group
+            is_stable = group.state == "Stable"
             members = [
-                SimpleNamespace(member_id=one.id, member_metadata=one.metadata if told else b"")
-                for one in found.members.values()
+                SimpleNamespace(
+                    member_id=member.id, member_metadata=member.metadata if is_stable else b""
+                )
+                for member in group.members.values()
             ]
-            group = _answer(self._away(address), group_state=found.state, members=members)
-            return SimpleNamespace(groups=[group])
+            description = _response(
+                self._coordinator_error(address), group_state=group.state, members=members
+            )
+            return SimpleNamespace(groups=[description])
 
     def answer_JoinGroup(self, address: Address, request: Any, timeout: float) -> Any:
         began = self.clock.now()
-        self._arrive(address, "join", timeout)
-        member_id, metadata = request.member_id, request.protocols[0].metadata
+        self._receive(address, "join", timeout)
+        member_id = request.member_id
+        metadata = request.protocols[0].metadata
         session_s = request.session_timeout_ms / 1000
         with self._changed:
-            if error := self._away(address):
-                return _answer(error)
-            if not self.shortest_s <= session_s <= LONGEST_S:
-                return _answer("INVALID_SESSION_TIMEOUT")
-            self._expire()
-            found = self._group
+            if error := self._coordinator_error(address):
+                return _response(error)
+            if not self.shortest_s <= session_s <= MAX_SESSION_S:
+                return _response("INVALID_SESSION_TIMEOUT")
+            self._expire_members()
+            group = self._group
             if not member_id:
-                self._ids += 1
-                new = f"m-{self._ids:06}"
-                found.pending.add(new)
-                return _answer("MEMBER_ID_REQUIRED", member_id=new)
-            if member_id not in found.members and member_id not in found.pending:
-                return _answer("UNKNOWN_MEMBER_ID", member_id=member_id)
-            mine = found.members.get(member_id)
-            if mine is not None and mine.metadata == metadata and self._needs_no_rebalance(mine):
-                return self._joined(mine)
-            found.pending.discard(member_id)
+                self._last_member_number += 1
+                new_id = f"m-{self._last_member_number:06}"
+                group.pending.add(new_id)
+                return _response("MEMBER_ID_REQUIRED", member_id=new_id)
+            if member_id not in group.members and member_id not in group.pending:
+                return _response("UNKNOWN_MEMBER_ID", member_id=member_id)
+            member = group.members.get(member_id)
+            if (
+                member is not None
+                and member.metadata == metadata
+                and self._needs_no_rebalance(member)
+            ):
+                return self._join_response(member)
+            group.pending.discard(member_id)
             rebalance_s = request.rebalance_timeout_ms / 1000
-            mine = Member(member_id, metadata, session_s, rebalance_s, self.clock.now())
-            found.members[member_id] = mine
-            if found.state != "PreparingRebalance":
-                self._prepare()
-            mine.is_joining = True
-            answer = self._wait_for_others(mine, began + timeout)
+            member = Member(member_id, metadata, session_s, rebalance_s, self.clock.now())
+            group.members[member_id] = member
+            if group.state != "PreparingRebalance":
+                self._prepare_rebalance()
+            member.is_joining = True
+            response = self._wait_for_others(member, began + timeout)
         if "join" in self.lost_responses:
             self.lost_responses.remove("join")
             raise KafkaUnavailable("the answer was lost")
-        return answer
+        return response
 
     def _needs_no_rebalance(self, member: Member) -> bool:
         if self._group.state == "CompletingRebalance":
             return True
         return self._group.state == "Stable" and member.id != self._group.leader
 
-    def _wait_for_others(self, mine: Member, until: float) -> Any:
-        generation, epoch = self._group.generation, self._epoch
+    def _wait_for_others(self, member: Member, until: float) -> Any:
+        generation = self._group.generation
+        epoch = self._epoch
         while True:
             if self._epoch != epoch:
-                return _answer("NOT_COORDINATOR", member_id=mine.id)
+                return _response("NOT_COORDINATOR", member_id=member.id)
             self._complete_if_due()
-            if self._group.members.get(mine.id) is not mine:
-                return _answer("UNKNOWN_MEMBER_ID", member_id=mine.id)
+            if self._group.members.get(member.id) is not member:
+                return _response("UNKNOWN_MEMBER_ID", member_id=member.id)
             if self._group.generation != generation:
-                return self._joined(mine)
+                return self._join_response(member)
             if self.clock.now() >= until:
                 raise KafkaUnavailable("JoinGroup: no answer in time")
             self._wait()
 
     def answer_SyncGroup(self, address: Address, request: Any, timeout: float) -> Any:
         until = self.clock.now() + timeout
-        self._arrive(address, "sync", timeout)
+        self._receive(address, "sync", timeout)
         with self._changed:
-            if error := self._away(address) or self._wrong(request):
-                return _answer(error)
-            member_id, epoch = request.member_id, self._epoch
-            found, mine = self._group, self._group.members[member_id]
-            if found.state == "PreparingRebalance":
-                return _answer("REBALANCE_IN_PROGRESS")
-            if found.state == "CompletingRebalance" and member_id == found.leader:
-                found.assignments = {one.member_id: one.assignment for one in request.assignments}
-                found.state = "Stable"
+            if error := self._coordinator_error(address) or self._membership_error(request):
+                return _response(error)
+            member_id = request.member_id
+            epoch = self._epoch
+            group = self._group
+            member = self._group.members[member_id]
+            if group.state == "PreparingRebalance":
+                return _response("REBALANCE_IN_PROGRESS")
+            if group.state == "CompletingRebalance" and member_id == group.leader:
+                group.assignments = {
+                    entry.member_id: entry.assignment for entry in request.assignments
+                }
+                group.state = "Stable"
                 self._save()
                 self._changed.notify_all()
-            mine.is_syncing = True
-            while found.state == "CompletingRebalance" and self._epoch == epoch:
+            member.is_syncing = True
+            while group.state == "CompletingRebalance" and self._epoch == epoch:
                 if self.clock.now() >= until:
-                    mine.is_syncing = False
+                    member.is_syncing = False
                     raise KafkaUnavailable("SyncGroup: no answer in time")
                 self._wait()
-                self._expire()
-            mine.is_syncing, mine.heard_at = False, self.clock.now()
+                self._expire_members()
+            member.is_syncing = False
+            member.heard_at = self.clock.now()
             if self._epoch != epoch:
-                return _answer("NOT_COORDINATOR")
-            if found.state != "Stable" or found.generation != request.generation_id:
-                return _answer("REBALANCE_IN_PROGRESS")
-            return _answer(assignment=found.assignments.get(member_id, b""))
+                return _response("NOT_COORDINATOR")
+            if group.state != "Stable" or group.generation != request.generation_id:
+                return _response("REBALANCE_IN_PROGRESS")
+            return _response(assignment=group.assignments.get(member_id, b""))
 
     def answer_Heartbeat(self, address: Address, request: Any, timeout: float) -> Any:
-        self._arrive(address, "heartbeat", timeout)
+        self._receive(address, "heartbeat", timeout)
         with self._changed:
-            if error := self._away(address) or self._wrong(request):
-                return _answer(error)
+            if error := self._coordinator_error(address) or self._membership_error(request):
+                return _response(error)
             self._group.members[request.member_id].heard_at = self.clock.now()
-            is_forming = self._group.state == "PreparingRebalance"
-            return _answer("REBALANCE_IN_PROGRESS" if is_forming else "")
+            is_rebalancing = self._group.state == "PreparingRebalance"
+            return _response("REBALANCE_IN_PROGRESS" if is_rebalancing else "")
 
     def answer_LeaveGroup(self, address: Address, request: Any, timeout: float) -> Any:
-        self._arrive(address, "leave", timeout)
+        self._receive(address, "leave", timeout)
         with self._changed:
-            if error := self._away(address):
-                return _answer(error)
+            if error := self._coordinator_error(address):
+                return _response(error)
             self._group.pending.discard(request.member_id)
             if self._group.members.pop(request.member_id, None) is None:
-                return _answer("UNKNOWN_MEMBER_ID")
-            self._after_a_loss()
-            return _answer()
+                return _response("UNKNOWN_MEMBER_ID")
+            self._on_member_removed()
+            return _response()
 
     def answer_OffsetCommit(self, address: Address, request: Any, timeout: float) -> Any:
-        self._arrive(address, "keep", timeout)
+        self._receive(address, "keep", timeout)
         with self._changed:
-            error = self._away(address) or self._wrong(request)
+            error = self._coordinator_error(address) or self._membership_error(request)
             if not error:
                 self.text = request.topics[0].partitions[0].committed_metadata
                 self.kept_ms = request.retention_time_ms
-            return SimpleNamespace(topics=[SimpleNamespace(partitions=[_answer(error)])])
+            return SimpleNamespace(topics=[SimpleNamespace(partitions=[_response(error)])])
 
     def answer_OffsetFetch(self, address: Address, request: Any, timeout: float) -> Any:
-        self._arrive(address, "kept", timeout)
+        self._receive(address, "kept", timeout)
         with self._changed:
-            found = SimpleNamespace(partitions=[_answer(metadata=self.text)])
-            return _answer(self._away(address), topics=[found])
+            topic = SimpleNamespace(partitions=[_response(metadata=self.text)])
+            return _response(self._coordinator_error(address), topics=[topic])
 
     # Internals
 
     def _wait(self) -> None:
         """Wait briefly, so that other threads can make requests."""
-        self._changed.wait(STEP_S)
+        self._changed.wait(POLL_S)
 
-    def _arrive(self, address: Address, what: str, timeout: float) -> None:
+    def _receive(self, address: Address, request_name: str, timeout: float) -> None:
         self._delay()
-        self.requests.append(what)
+        self.requests.append(request_name)
         if address in self.down:
             raise KafkaUnavailable(f"nobody listens at {address[0]}")
         if address in self.frozen:
             self.clock.sleep(timeout)
             raise KafkaUnavailable(f"{address[0]} does not respond in time")
 
-    def _away(self, address: Address) -> str:
+    def _coordinator_error(self, address: Address) -> str:
         if self.denied:
             return "GROUP_AUTHORIZATION_FAILED"
         if address != self.coordinator:
@@ -350,8 +379,8 @@ class FakeGroups(StrictAttributes):
             return "COORDINATOR_LOAD_IN_PROGRESS"
         return ""
 
-    def _wrong(self, request: Any) -> str:
-        self._expire()
+    def _membership_error(self, request: Any) -> str:
+        self._expire_members()
         if request.member_id not in self._group.members:
             return "UNKNOWN_MEMBER_ID"
         generation = getattr(request, "generation_id", self._group.generation)
@@ -359,78 +388,89 @@ class FakeGroups(StrictAttributes):
             return "ILLEGAL_GENERATION"
         return ""
 
-    def _expire(self) -> None:
+    def _expire_members(self) -> None:
         now = self.clock.now()
         if now < self.loading_until:
             return
-        gone = [
-            one.id
-            for one in self._group.members.values()
-            if not (one.is_joining or one.is_syncing) and now - one.heard_at > one.session_s
+        expired_ids = [
+            member.id
+            for member in self._group.members.values()
+            if not (member.is_joining or member.is_syncing)
+            and now - member.heard_at > member.session_s
         ]
-        for one in gone:
-            del self._group.members[one]
-        if gone:
-            self._after_a_loss()
+        for member_id in expired_ids:
+            del self._group.members[member_id]
+        if expired_ids:
+            self._on_member_removed()
         self._complete_if_due()
 
-    def _after_a_loss(self) -> None:
-        found = self._group
-        if not found.members:
-            found.state, found.leader = "Empty", ""
-            found.generation += 1
+    def _on_member_removed(self) -> None:
+        group = self._group
+        if not group.members:
+            group.state = "Empty"
+            group.leader = ""
+            group.generation += 1
             self._save()
-        elif found.state in ("Stable", "CompletingRebalance"):
-            self._prepare()
+        elif group.state in ("Stable", "CompletingRebalance"):
+            self._prepare_rebalance()
         self._complete_if_due()
         self._changed.notify_all()
 
-    def _prepare(self) -> None:
-        found, now = self._group, self.clock.now()
-        delay_s = self.initial_delay_s if found.state in ("Dead", "Empty") else 0.0
-        found.not_before, found.state = now + delay_s, "PreparingRebalance"
-        found.deadline = now + max(one.rebalance_s for one in found.members.values())
+    def _prepare_rebalance(self) -> None:
+        group = self._group
+        now = self.clock.now()
+        delay_s = self.initial_delay_s if group.state in ("Dead", "Empty") else 0.0
+        group.not_before = now + delay_s
+        group.state = "PreparingRebalance"
+        group.deadline = now + max(member.rebalance_s for member in group.members.values())
         self._changed.notify_all()
 
     def _complete_if_due(self) -> None:
-        found, now = self._group, self.clock.now()
-        if found.state != "PreparingRebalance":
+        group = self._group
+        now = self.clock.now()
+        if group.state != "PreparingRebalance":
             return
-        are_joining = all(one.is_joining for one in found.members.values())
-        if now < (found.not_before if are_joining else found.deadline):
+        are_joining = all(member.is_joining for member in group.members.values())
+        if now < (group.not_before if are_joining else group.deadline):
             return
-        found.members = {one.id: one for one in found.members.values() if one.is_joining}
-        found.generation += 1
-        for one in found.members.values():
-            one.is_joining, one.heard_at = False, now
-        if found.leader not in found.members:
-            found.leader = next(iter(found.members), "")
-        found.assignments = {}
-        found.state = "CompletingRebalance" if found.members else "Empty"
+        group.members = {
+            member.id: member for member in group.members.values() if member.is_joining
+        }
+        group.generation += 1
+        for member in group.members.values():
+            member.is_joining = False
+            member.heard_at = now
+        if group.leader not in group.members:
+            group.leader = next(iter(group.members), "")
+        group.assignments = {}
+        group.state = "CompletingRebalance" if group.members else "Empty"
         self._changed.notify_all()
 
-    def _joined(self, mine: Member) -> Any:
-        found = self._group
-        told = [
-            SimpleNamespace(member_id=one.id, metadata=one.metadata)
-            for one in (found.members.values() if mine.id == found.leader else ())
+    def _join_response(self, member: Member) -> Any:
+        group = self._group
+        members = [
+            SimpleNamespace(member_id=peer.id, metadata=peer.metadata)
+            for peer in (group.members.values() if member.id == group.leader else ())
         ]
-        return _answer(
-            member_id=mine.id, generation_id=found.generation, leader=found.leader, members=told
+        return _response(
+            member_id=member.id,
+            generation_id=group.generation,
+            leader=group.leader,
+            members=members,
         )
 
     def _save(self) -> None:
-        found = self._group
+        group = self._group
         self._saved = replace(
-            found,
-            members={one: replace(who) for one, who in found.members.items()},
+            group,
+            members={member_id: replace(member) for member_id, member in group.members.items()},
             pending=set(),
-            assignments=dict(found.assignments),
+            assignments=dict(group.assignments),
         )
 
 
 SPEED = 20.0
-PATIENCE_S = 20.0  # how long a test waits, in real seconds
+TEST_TIMEOUT_S = 20.0  # how long a test waits, in real seconds
 
 
 class LockCluster(StrictAttributes):
@@ -443,15 +483,15 @@ class LockCluster(StrictAttributes):
 
     def lock(self, user: str, since: str = "2026-01-01T10:00:00+00:00") -> GroupLock:
         holder: dict[str, object] = {"user": user, "host": "h", "pid": 7, "since": since}
-        made = GroupLock(
+        lock = GroupLock(
             self.groups,
             lambda: list(self.groups.addresses),
             holder,
             self.clock,
-            10.0,
+            timeout=10.0,
         )
-        self.locks.append(made)
-        return made
+        self.locks.append(lock)
+        return lock
 
     def acquire(self, user: str) -> GroupLock:
         lock = self.lock(user)
@@ -461,14 +501,14 @@ class LockCluster(StrictAttributes):
     def close(self) -> None:
         self.groups.down.clear()
         self.groups.frozen.clear()
-        for one in self.locks:
-            stop_heartbeats(one)
-        for one in self.locks:
-            one.release()
+        for lock in self.locks:
+            stop_heartbeats(lock)
+        for lock in self.locks:
+            lock.release()
 
 
 def stop_heartbeats(lock: GroupLock) -> None:
     """Stop a run's heartbeats, as if it had been killed or suspended by a signal."""
     lock._is_over = True
     if lock._heartbeats is not None:
-        lock._heartbeats.result(PATIENCE_S)
+        lock._heartbeats.result(TEST_TIMEOUT_S)

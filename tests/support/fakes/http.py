@@ -54,7 +54,7 @@ class _Connection:
     def __init__(self, server: FakeServer) -> None:
         self._server = server
         self._sent = b""
-        self._answer: io.BytesIO | None = None
+        self._response: io.BytesIO | None = None
 
     def settimeout(self, _limit: float) -> None:
         pass
@@ -66,12 +66,12 @@ class _Connection:
         return self
 
     def readinto(self, buffer: Any) -> int:
-        self._answer = self._answer or self._ask()
-        piece = self._answer.read(len(buffer))
-        buffer[: len(piece)] = piece
-        return len(piece)
+        self._response = self._response or self._handle_request()
+        chunk = self._response.read(len(buffer))
+        buffer[: len(chunk)] = chunk
+        return len(chunk)
 
-    def _ask(self) -> io.BytesIO:
+    def _handle_request(self) -> io.BytesIO:
         line, _, rest = self._sent.partition(b"\r\n")
         head, _, body = rest.partition(b"\r\n\r\n")
         method, path, _ = line.decode().split(" ")
@@ -80,13 +80,13 @@ class _Connection:
         reply = self._server.answer(request)
         if isinstance(reply, Exception):
             raise reply
-        return _Answer(reply)
+        return _Response(reply)
 
     def close(self) -> None:
         pass
 
 
-class _Answer(io.BytesIO):
+class _Response(io.BytesIO):
     """The bytes of a response: the status line and headers, then the body from its file."""
 
     def __init__(self, reply: Reply) -> None:

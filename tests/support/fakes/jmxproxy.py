@@ -7,7 +7,7 @@ from tests.support.fakes.http import FakeServer, Reply, Request
 from tests.support.fakes.jolokia import HEALTHY_VALUES, NAME, START, UPTIME
 
 RUNTIME = "java.lang:type=Runtime?full=true"
-ACCESS = MetricsAccess(9090, "jmxproxy/localhost:9099/", 30)
+ACCESS = MetricsAccess(port=9090, prefix="jmxproxy/localhost:9099/", timeout=30)
 
 
 class FakeJmxProxy(FakeServer):
@@ -21,7 +21,7 @@ class FakeJmxProxy(FakeServer):
         self.answers = {**HEALTHY_VALUES, **(answers or {})}
         self.delete = delete
         uptime = self.answers[UPTIME]
-        runtime = {one.rpartition("/")[2]: self.answers[one] for one in (UPTIME, START, NAME)}
+        runtime = {path.rpartition("/")[2]: self.answers[path] for path in (UPTIME, START, NAME)}
         self.answers.setdefault(
             RUNTIME, uptime if isinstance(uptime, Reply | Exception) else runtime
         )
@@ -30,5 +30,5 @@ class FakeJmxProxy(FakeServer):
         if request.method == "DELETE":
             return Reply(status=self.delete)
         path = str(request.path).removeprefix("/jmxproxy/").removeprefix("localhost:9099/")
-        found = self.answers.get(path, Reply(status=404))
-        return found if isinstance(found, Reply | Exception) else Reply(found)
+        response = self.answers.get(path, Reply(status=404))
+        return response if isinstance(response, Reply | Exception) else Reply(response)

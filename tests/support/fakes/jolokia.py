@@ -11,17 +11,25 @@ from kafka_rolling_restart.settings.access import MetricsAccess
 from tests.support.fakes.common import FakeClock
 from tests.support.fakes.http import FakeServer, Reply, Request
 
-ACCESS = MetricsAccess(8778, "jolokia/", 30)
-UPTIME, START, NAME = (f"java.lang:type=Runtime/{one}" for one in ("Uptime", "StartTime", "Name"))
+ACCESS = MetricsAccess(port=8778, prefix="jolokia/", timeout=30)
+UPTIME = "java.lang:type=Runtime/Uptime"
+START = "java.lang:type=Runtime/StartTime"
+NAME = "java.lang:type=Runtime/Name"
 STATE = "kafka.server:type=KafkaServer,name=BrokerState/Value"
 URP = "kafka.server:type=ReplicaManager,name=UnderReplicatedPartitions/Value"
 OFFLINE = "kafka.controller:type=KafkaController,name=OfflinePartitionsCount/Value"
 CONTROLLERS = "kafka.controller:type=KafkaController,name=ActiveControllerCount/Value"
 HEALTHY_VALUES: dict[str, Any] = {
-    **{UPTIME: 60_000, START: 1_700_000_000_000, NAME: "4711@n1"},
-    **{STATE: 3, URP: 6, OFFLINE: 0, CONTROLLERS: 1},
+    UPTIME: 60_000,
+    START: 1_700_000_000_000,
+    NAME: "4711@n1",
+    STATE: 3,
+    URP: 6,
+    OFFLINE: 0,
+    CONTROLLERS: 1,
 }
-JVM, HEALTHY_METRICS = Jvm(1_700_000_000_000, 60_000, 4711), Metrics(3, 6, 0, 1)
+JVM = Jvm(start_ms=1_700_000_000_000, uptime_ms=60_000, pid=4711)
+HEALTHY_METRICS = Metrics(state=3, under_replicated=6, offline_partitions=0, active_controllers=1)
 
 
 class FakeJolokia(FakeServer):
@@ -40,7 +48,9 @@ class FakeJolokia(FakeServer):
     ) -> None:
         super().__init__()
         self.values = {**HEALTHY_VALUES, **(changes or {})}
-        self.forbids, self.origins, self.reply = forbids, origins, reply
+        self.forbids = forbids
+        self.origins = origins
+        self.reply = reply
 
     def answer(self, request: Request) -> Reply | Exception:
         return self.reply or Reply(self.parts(request), headers={"Content-Type": "text/plain"})
@@ -49,15 +59,15 @@ class FakeJolokia(FakeServer):
         origin = request.headers.get("Origin", "null")
         if self.origins is not None and origin not in self.origins:
             return refused(f"Origin {origin} is not allowed to call this agent")
-        why = f"HTTP method {request.method.lower()} is not allowed according to the policy"
+        reason = f"HTTP method {request.method.lower()} is not allowed according to the policy"
         if request.method == "GET":
             part = str(request.path).removeprefix("/jolokia/read/")
-            return refused(why) if "GET" in self.forbids else self.part(part)
-        parts = [f"{one['mbean']}/{one['attribute']}" for one in json.loads(request.body or b"")]
-        return [refused(why) if "POST" in self.forbids else self.part(one) for one in parts]
+            return refused(reason) if "GET" in self.forbids else self.part(part)
+        parts = [f"{read['mbean']}/{read['attribute']}" for read in json.loads(request.body or b"")]
+        return [refused(reason) if "POST" in self.forbids else self.part(name) for name in parts]
 
     def part(self, name: str) -> dict[str, Any]:
-        value = self.values.get(name, Reply("InstanceNotFoundException : " + name, 404))
+        value = self.values.get(name, Reply("InstanceNotFoundException : " + name, status=404))
         if isinstance(value, Reply):
             return {"status": value.status, "error": value.body or ""}
         return {"status": 200, "value": value}

@@ -33,8 +33,19 @@ from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.support.strict import StrictAttributes
 
-LOG_END, NOW_MS = 500, 1_000_000  # the log end offset and the time of the quorum leader
-PLAIN, UNKNOWN_TOPIC = "PLAIN", "UNKNOWN_TOPIC_OR_PARTITION"
+LOG_END = 500  # the log end offset of the quorum leader
+NOW_MS = 1_000_000  # the current time on the quorum leader
+# Constants of the Kafka protocol
+TOPIC_RESOURCE = 2
+BROKER_RESOURCE = 4
+DYNAMIC_TOPIC_CONFIG = 1
+STATIC_BROKER_CONFIG = 4
+CONSUMER_REPLICA_ID = -1
+DEBUGGING_REPLICA_ID = -2
+LATEST_TIMESTAMP = -1
+EARLIEST_TIMESTAMP = -2
+PLAIN = "PLAIN"
+UNKNOWN_TOPIC = "UNKNOWN_TOPIC_OR_PARTITION"
 # The highest version of each request, as in Kafka 4.1.1.
 VERSIONS: dict[Any, int] = {
     ApiVersionsRequest: 4,
@@ -67,12 +78,12 @@ def code_of(name: str) -> int:
     """Return the error code for a Kafka error name or a string of digits, or 0 for ""."""
     if not name or name.isdigit():
         return int(name or 0)
-    found = [
+    codes = [
         number
         for number, error in kafka_errors.kafka_errors.items()
         if getattr(error, "message", "") == name
     ]
-    return int(found[0])
+    return int(codes[0])
 
 
 @dataclass(frozen=True)
@@ -137,15 +148,15 @@ class FakeState(StrictAttributes):
     # min.insync.replicas by topic, or the error to return instead.
     min_isr: dict[str, int | str] = field(default_factory=dict)
     configs: dict[str, dict[str, str]] = field(default_factory=dict)  # other settings, by topic
-    # for each setting of the broker, its synonyms: a name, a value and a source
+    # The synonyms of each broker setting, each as (name, value, source).
     broker_settings: dict[str, list[tuple[str, str | None, int]]] = field(default_factory=dict)
-    # for each topic, the value and the source of its settings other than min.insync.replicas
+    # Each topic's settings other than min.insync.replicas, each as (value, source).
     topic_settings: dict[str, dict[str, tuple[str, int]]] = field(default_factory=dict)
     # Topics that inherit min.insync.replicas from the brokers.
     inherits_min_isr: set[str] = field(default_factory=set)
     # Ongoing reassignments by topic and partition: the adding and the removing replicas.
     reassignments: dict[str, dict[int, tuple[list[int], list[int]]]] = field(default_factory=dict)
-    acls: dict[str, int] = field(default_factory=dict)  # names of topics, and the pattern type
+    acls: dict[str, int] = field(default_factory=dict)  # the pattern type of each ACL, by topic
     other_topics: str = UNKNOWN_TOPIC  # the error for a requested topic that does not exist
     leader: int = -1
     # Controller ids for the next Metadata responses, one each. After those, ``leader`` is used.
@@ -156,7 +167,8 @@ class FakeState(StrictAttributes):
     controllers: dict[int, Address] = field(default_factory=dict)
     groups: Any = None  # the `FakeGroups` that this node coordinates
     consumer_groups: dict[str, FakeConsumerGroup] = field(default_factory=dict)
-    written: Callable[[], int] = lambda: 0  # is added to every high watermark and committed offset
+    # Returns a number of records to add to every high watermark and committed offset.
+    written: Callable[[], int] = lambda: 0
     users: dict[str, str] | None = None
     mechanisms: tuple[str, ...] = (PLAIN, "SCRAM-SHA-256")  # offered if there are users
     errors: dict[str, str] = field(default_factory=dict)
@@ -166,7 +178,7 @@ class FakeState(StrictAttributes):
     payload: bytes = b""
     elections: list[dict[str, list[int]]] = field(default_factory=list)  # one for each request
     requests: list[str] = field(default_factory=list)
-    # Like ``asked``, with the host that received each request.
+    # Like ``requests``, with the host that received each request.
     request_hosts: list[tuple[str, str]] = field(default_factory=list)
     _encoded: tuple[object, bytes] | None = field(default=None, repr=False)
 
@@ -176,10 +188,17 @@ class FakeState(StrictAttributes):
         It is encoded once per dict of topics, for all nodes that share this state, because 100,000
         partitions take 0.7 s.
         """
-        what = (version, self.brokers, id(self.topics), self.topic_errors.copy(), self.leader)
-        whole = (what, self.errors.get("Metadata"), self.cluster_id)
-        if self._encoded is None or self._encoded[0] != whole:
-            self._encoded = (whole, encode())
+        cache_key = (
+            version,
+            self.brokers,
+            id(self.topics),
+            self.topic_errors.copy(),
+            self.leader,
+            self.errors.get("Metadata"),
+            self.cluster_id,
+        )
+        if self._encoded is None or self._encoded[0] != cache_key:
+            self._encoded = (cache_key, encode())
         return self._encoded[1]
 
 
@@ -199,7 +218,9 @@ class FakeKafka(StrictAttributes):
         tls: ssl.SSLContext | None = None,
     ) -> None:
         self.state = state or FakeState()
-        self._host, self._port, self._tls = host, port, tls
+        self._host = host
+        self._port = port
+        self._tls = tls
         self._server: asyncio.Server | None = None
         self._open: set[asyncio.StreamWriter] = set()
         self.session: type[Session] = Session
@@ -224,34 +245,36 @@ class FakeKafka(StrictAttributes):
     def start(self) -> None:
         """Start listening, on the same port as before if the node is restarted."""
 
-        async def begin() -> asyncio.Server:
+        async def listen() -> asyncio.Server:
             return await asyncio.start_server(
-                self._converse, self._host, self._port, ssl=self._tls, backlog=1024
+                self._serve_connection, self._host, self._port, ssl=self._tls, backlog=1024
             )
 
-        self._server = _in_loop(begin)
+        self._server = _in_loop(listen)
         self._port = self._server.sockets[0].getsockname()[1]
 
     def stop(self) -> None:
         """Stop listening, and hang up."""
 
-        async def end() -> None:
+        async def close_listener() -> None:
             if self._server is not None:
                 self._server.close()
 
-        _in_loop(end)
+        _in_loop(close_listener)
         self.hang_up()
 
     def hang_up(self) -> None:
         """Close all connections, as a restart does."""
 
-        async def end() -> None:
+        async def abort_connections() -> None:
             for writer in list(self._open):
                 writer.transport.abort()
 
-        _in_loop(end)
+        _in_loop(abort_connections)
 
-    async def _converse(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_connection(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
         self._open.add(writer)
         session = self.session(self)
         try:
@@ -262,10 +285,10 @@ class FakeKafka(StrictAttributes):
                 if self.state.behaviour:
                     await self._misbehave(reader, writer)
                     return
-                answer = session.answer(request)
-                if answer is None:
+                response = session.answer(request)
+                if response is None:
                     return
-                writer.write(struct.pack(">i", len(answer)) + answer)
+                writer.write(struct.pack(">i", len(response)) + response)
                 await writer.drain()
         except (asyncio.IncompleteReadError, ConnectionError):
             return
@@ -296,21 +319,32 @@ class FakeCluster(StrictAttributes):
     """
 
     def __init__(self, count: int = 3, combined: bool = False) -> None:
-        ids, voters = range(1, count + 1), (1, 2, 3) if combined else (101, 102, 103)
-        self.nodes = {one: FakeKafka(host=f"127.0.0.{one}") for one in {*ids, *voters}}
+        ids = range(1, count + 1)
+        voters = (1, 2, 3) if combined else (101, 102, 103)
+        self.nodes = {node_id: FakeKafka(host=f"127.0.0.{node_id}") for node_id in {*ids, *voters}}
         for node in self.nodes.values():
             node.start()
-        at = {one: node.address for one, node in self.nodes.items()}
+        addresses = {node_id: node.address for node_id, node in self.nodes.items()}
         self.request_hosts: list[tuple[str, str]] = []
         self._cut_off: set[int] = set()
         self.set_state(
             request_hosts=self.request_hosts,
-            brokers=tuple(Broker(one, at[one][0], f"r{one}", at[one][1]) for one in ids),
+            brokers=tuple(
+                Broker(
+                    node_id,
+                    host=addresses[node_id][0],
+                    rack=f"r{node_id}",
+                    port=addresses[node_id][1],
+                )
+                for node_id in ids
+            ),
             leader=voters[0],
-            voters=tuple(FakeReplica(one, LOG_END, NOW_MS) for one in voters),
-            observers=tuple(FakeReplica(one, LOG_END, NOW_MS) for one in ids if one not in voters),
-            controllers={one: at[one] for one in voters},
-            topics={"t": (FakePartition((1, 2, 3), (1, 2, 3), 1),) * 60},
+            voters=tuple(FakeReplica(node_id, LOG_END, NOW_MS) for node_id in voters),
+            observers=tuple(
+                FakeReplica(node_id, LOG_END, NOW_MS) for node_id in ids if node_id not in voters
+            ),
+            controllers={node_id: addresses[node_id] for node_id in voters},
+            topics={"t": (FakePartition(replicas=(1, 2, 3), isr=(1, 2, 3), leader=1),) * 60},
         )
 
     def __enter__(self) -> "FakeCluster":
@@ -340,7 +374,7 @@ class FakeCluster(StrictAttributes):
         """Return a client whose connections to the nodes in `cut_off` time out on this clock."""
 
         def connect(address: Address, timeout: float) -> socket.socket:
-            if any(address == self.nodes[one].address for one in self.cut_off):
+            if any(address == self.nodes[node_id].address for node_id in self.cut_off):
                 clock.sleep(timeout)
                 raise TimeoutError("no connection")
             return network.connect(address, timeout, {})
@@ -349,24 +383,28 @@ class FakeCluster(StrictAttributes):
 
     def set_state(self, *ids: int, **values: Any) -> None:
         """Update the state of these nodes, or of all nodes if no ids are given."""
-        for one in ids or self.nodes:
+        for node_id in ids or self.nodes:
             for name, value in values.items():
-                setattr(self.nodes[one].state, name, value)
+                setattr(self.nodes[node_id].state, name, value)
             if "versions" in values:  # API versions only change with a restart
-                self.nodes[one].hang_up()
+                self.nodes[node_id].hang_up()
 
     def set_quorum_position(
         self, id: int, log_end: int = LOG_END, caught_up_ms: int = NOW_MS
     ) -> None:
         """Set a node's log end offset and last caught-up time in the quorum."""
         for kind in ("voters", "observers"):
-            others = [one for one in getattr(self.state, kind)]
-            changed = FakeReplica(id, log_end, caught_up_ms)
-            self.set_state(**{kind: tuple(changed if one.id == id else one for one in others)})
+            updated = FakeReplica(id, log_end, caught_up_ms)
+            replicas = tuple(
+                updated if replica.id == id else replica for replica in getattr(self.state, kind)
+            )
+            self.set_state(**{kind: replicas})
 
     def remove_brokers(self, *ids: int) -> None:
         """Remove these brokers from the metadata of all nodes."""
-        self.set_state(brokers=tuple(one for one in self.state.brokers if one.id not in ids))
+        self.set_state(
+            brokers=tuple(broker for broker in self.state.brokers if broker.id not in ids)
+        )
 
     def migrate(self, *ids: int) -> None:
         """Simulate Kafka 3.9, with these brokers in ZooKeeper mode and the others in KRaft mode."""
@@ -392,50 +430,50 @@ class Session(StrictAttributes):
         """Return the response to a request, or None to close the connection."""
         key, version, correlation = struct.unpack_from(">hhi", data)
         kind = REQUESTS.get(key)
-        if kind is None or version > self._highest(kind):
+        if kind is None or version > self._max_version(kind):
             return None
         request = kind.decode(data, version=version, header=True)
         request.API_VERSION = version
         name = kind.name.removesuffix("Request")
         self._state.requests.append(name)
         self._state.request_hosts.append((name, self._node.address[0]))
-        free = name in ("ApiVersions", "SaslHandshake", "SaslAuthenticate")
-        if self._state.users is not None and not self._logged_in and not free:
+        allowed_before_login = name in ("ApiVersions", "SaslHandshake", "SaslAuthenticate")
+        if self._state.users is not None and not self._logged_in and not allowed_before_login:
             return None
         if name == "Metadata" and request.topics is None:
             body = self._state.all_topics(version, lambda: self._encoded_metadata(request, version))
             tags = b"\0" if version >= 9 else b""
             return struct.pack(">i", correlation) + tags + body
-        answer = {"error_code": self._error(name), **self.body(name, request)}
-        response = _message(ResponseClassRegistry.get_response_class(request.header), answer)
+        fields = {"error_code": self._error(name), **self.body(name, request)}
+        response = _message(ResponseClassRegistry.get_response_class(request.header), fields)
         response.API_VERSION = version
         response.with_header(correlation_id=correlation)
         return bytes(response.encode(header=True))
 
     def _encoded_metadata(self, request: Any, version: int) -> bytes:
         kind = ResponseClassRegistry.get_response_class(request.header)
-        answer = {"error_code": self._error("Metadata"), **self.body("Metadata", request)}
-        return bytes(_message(kind, answer).encode(version=version))
+        fields = {"error_code": self._error("Metadata"), **self.body("Metadata", request)}
+        return bytes(_message(kind, fields).encode(version=version))
 
     def body(self, name: str, request: Any) -> Mapping[str, Any]:
         """Return the fields of a response. Omitted fields get Kafka's defaults."""
-        if ask := getattr(self._state.groups, f"answer_{name}", None):
-            return vars(ask(self._state.groups.coordinator, request, 10.0))
-        found: Mapping[str, Any] = getattr(self, f"_{_snake(name)}", lambda _request: {})(request)
-        return found
+        if group_handler := getattr(self._state.groups, f"answer_{name}", None):
+            return vars(group_handler(self._state.groups.coordinator, request, 10.0))
+        handler = getattr(self, f"_{_snake_case(name)}", None)
+        return handler(request) if handler else {}
 
-    def _highest(self, kind: Any) -> int:
+    def _max_version(self, kind: Any) -> int:
         return self._state.versions.get(kind.name.removesuffix("Request"), VERSIONS[kind])
 
     def _error(self, name: str) -> int:
         return code_of(self._state.errors.get(name, ""))
 
     def _api_versions(self, _request: Any) -> Any:
-        known = {kind.API_KEY: self._highest(kind) for kind in VERSIONS}
+        max_versions = {kind.API_KEY: self._max_version(kind) for kind in VERSIONS}
         return {
             "api_keys": [
                 {"api_key": key, "min_version": 0, "max_version": highest}
-                for key, highest in known.items()
+                for key, highest in max_versions.items()
                 if highest >= 0
             ]
         }
@@ -456,31 +494,39 @@ class Session(StrictAttributes):
         self._logged_in = (self._state.users or {}).get(user) == password
         if self._logged_in:
             return {"auth_bytes": b""}
-        why = "Authentication failed: Invalid username or password" if password else None
-        return {"error_code": code_of("SASL_AUTHENTICATION_FAILED"), "error_message": why}
+        message = "Authentication failed: Invalid username or password" if password else None
+        return {"error_code": code_of("SASL_AUTHENTICATION_FAILED"), "error_message": message}
 
     def _metadata(self, request: Any) -> Any:
         topics = self._state.topics if request.topics is None else {}
         errors = self._state.topic_errors
         if request.topics is not None:
-            named = [one.name for one in request.topics]
-            errors = {one: errors.get(one, self._of_others(one)) for one in named}
+            requested_names = [topic.name for topic in request.topics]
+            errors = {name: errors.get(name, self._of_others(name)) for name in requested_names}
             topics = {
-                name: self._state.topics[name] for name in named if name in self._state.topics
+                name: self._state.topics[name]
+                for name in requested_names
+                if name in self._state.topics
             }
             errors = {name: error for name, error in errors.items() if name not in topics}
             if request.API_VERSION < 4 or request.allow_auto_topic_creation:
                 self._state.auto_created += errors
+        controller_id = self._state.leader
+        if self._state.next_controller_ids:
+            controller_id = self._state.next_controller_ids.pop(0)
         return {
             "brokers": [
-                {"node_id": one.id, "host": one.host, "port": one.port, "rack": one.rack or None}
-                for one in self._state.brokers
-                if one.id not in self._state.fenced
+                {
+                    "node_id": broker.id,
+                    "host": broker.host,
+                    "port": broker.port,
+                    "rack": broker.rack or None,
+                }
+                for broker in self._state.brokers
+                if broker.id not in self._state.fenced
             ],
             "cluster_id": self._state.cluster_id,
-            "controller_id": self._state.next_controller_ids.pop(0)
-            if self._state.next_controller_ids
-            else self._state.leader,
+            "controller_id": controller_id,
             "topics": [
                 *(topic_of(name, partitions) for name, partitions in topics.items()),
                 *(topic_of(name, (), error) for name, error in errors.items()),
@@ -488,21 +534,27 @@ class Session(StrictAttributes):
         }
 
     def _of_others(self, name: str) -> str:
+        """Return the error for a requested topic that does not exist."""
         return UNKNOWN_TOPIC if name == "__consumer_offsets" else self._state.other_topics
 
     def _list_offsets(self, request: Any) -> Any:
         def offset(topic: str, partition: Any) -> Any:
             log = self._state.logs.get((topic, partition.partition_index))
             fields = {"partition_index": partition.partition_index, "offset": -1}
-            if request.replica_id == -1 and self._leads(topic, partition.partition_index):
+            is_consumer = request.replica_id == CONSUMER_REPLICA_ID
+            if is_consumer and self._leads(topic, partition.partition_index):
                 return {**fields, "offset": (log.end if log else 0) + self._state.written()}
-            if log is None or request.replica_id != -2:  # as a follower responds
+            if log is None or request.replica_id != DEBUGGING_REPLICA_ID:  # as a follower responds
                 error = "NOT_LEADER_FOR_PARTITION" if topic in self._state.topics else UNKNOWN_TOPIC
                 return {**fields, "error_code": code_of(error)}
-            return {**fields, "offset": {-1: log.end, -2: log.start}[partition.timestamp]}
+            offsets = {LATEST_TIMESTAMP: log.end, EARLIEST_TIMESTAMP: log.start}
+            return {**fields, "offset": offsets[partition.timestamp]}
 
         topics = [
-            {"name": topic.name, "partitions": [offset(topic.name, p) for p in topic.partitions]}
+            {
+                "name": topic.name,
+                "partitions": [offset(topic.name, partition) for partition in topic.partitions],
+            }
             for topic in request.topics
         ]
         return {"topics": topics}
@@ -519,21 +571,30 @@ class Session(StrictAttributes):
     def _list_groups(self, request: Any) -> Any:
         states = request.states_filter if request.API_VERSION >= 4 else ()
         listed = [
-            {"group_id": name, "protocol_type": found.protocol_type, "group_state": found.state}
-            for name, found in self._state.consumer_groups.items()
-            if found.coordinator == self._broker_id and (not states or found.state in states)
+            {
+                "group_id": name,
+                "protocol_type": consumer_group.protocol_type,
+                "group_state": consumer_group.state,
+            }
+            for name, consumer_group in self._state.consumer_groups.items()
+            if consumer_group.coordinator == self._broker_id
+            and (not states or consumer_group.state in states)
         ]
         return {"groups": listed}
 
     def _offset_fetch(self, request: Any) -> Any:
         """Respond in the layout of versions 2 to 7, which have one group in each request."""
-        found = self._state.consumer_groups.get(request.group_id)
-        if found is None:
+        consumer_group = self._state.consumer_groups.get(request.group_id)
+        if consumer_group is None:
             return {}
-        error = found.error if found.coordinator == self._broker_id else "NOT_COORDINATOR"
+        error = (
+            consumer_group.error
+            if consumer_group.coordinator == self._broker_id
+            else "NOT_COORDINATOR"
+        )
         if error:
             return {"error_code": code_of(error)}
-        wanted = list(found.offsets)
+        wanted = list(consumer_group.offsets)
         if request.topics is not None:
             wanted = [
                 (topic.name, number)
@@ -542,7 +603,7 @@ class Session(StrictAttributes):
             ]
         topics: dict[str, list[Any]] = {}
         for name, number in wanted:
-            offset = found.offsets.get((name, number))
+            offset = consumer_group.offsets.get((name, number))
             committed = -1 if offset is None else offset + self._state.written()
             partition = {"partition_index": number, "committed_offset": committed}
             topics.setdefault(name, []).append(partition)
@@ -567,12 +628,12 @@ class Session(StrictAttributes):
     def _describe_cluster(self, _request: Any) -> Any:
         brokers = [
             {
-                **vars(one),
-                "broker_id": one.id,
-                "rack": one.rack or None,
-                "is_fenced": one.id in self._state.fenced,
+                **vars(broker),
+                "broker_id": broker.id,
+                "rack": broker.rack or None,
+                "is_fenced": broker.id in self._state.fenced,
             }
-            for one in self._state.brokers
+            for broker in self._state.brokers
         ]
         return {
             "cluster_id": self._state.cluster_id,
@@ -581,26 +642,26 @@ class Session(StrictAttributes):
         }
 
     def _describe_quorum(self, _request: Any) -> Any:
-        def told(replicas: tuple[FakeReplica, ...]) -> list[Any]:
+        def replica_states(replicas: tuple[FakeReplica, ...]) -> list[Any]:
             return [
                 {
-                    "replica_id": one.id,
-                    "log_end_offset": one.log_end,
-                    "last_caught_up_timestamp": one.caught_up_ms,
+                    "replica_id": replica.id,
+                    "log_end_offset": replica.log_end,
+                    "last_caught_up_timestamp": replica.caught_up_ms,
                 }
-                for one in replicas
+                for replica in replicas
             ]
 
         partition = {
             "error_code": self._error("DescribeQuorumPartition"),
             "leader_id": self._state.leader,
             "leader_epoch": self._state.epoch,
-            "current_voters": told(self._state.voters),
-            "observers": told(self._state.observers),
+            "current_voters": replica_states(self._state.voters),
+            "observers": replica_states(self._state.observers),
         }
         nodes = [
-            {"node_id": one, "listeners": [{"name": "CONTROLLER", "host": host, "port": port}]}
-            for one, (host, port) in self._state.controllers.items()
+            {"node_id": node_id, "listeners": [{"name": "CONTROLLER", "host": host, "port": port}]}
+            for node_id, (host, port) in self._state.controllers.items()
         ]
         topic = {"topic_name": "__cluster_metadata", "partitions": [partition]}
         return {"topics": [topic], "nodes": nodes}
@@ -612,31 +673,35 @@ class Session(StrictAttributes):
             listed = [dict(zip(("name", "value", "source"), row, strict=True)) for row in synonyms]
             config = {"name": name, "value": value, "config_source": source}
             configs.append(config | {"synonyms": listed if request.include_synonyms else []})
-        result = {"resource_type": 4, "resource_name": request.resources[0].resource_name}
+        result = {
+            "resource_type": BROKER_RESOURCE,
+            "resource_name": request.resources[0].resource_name,
+        }
         return {
             "results": [result | {"error_code": self._error("BrokerSettings"), "configs": configs}]
         }
 
     def _describe_configs(self, request: Any) -> Any:
-        if request.resources and request.resources[0].resource_type == 4:
+        if request.resources and request.resources[0].resource_type == BROKER_RESOURCE:
             return self._describe_broker_settings(request)
         results = []
         for resource in request.resources:
             name = resource.resource_name
-            found = self._state.min_isr.get(name, UNKNOWN_TOPIC)
-            source = 4 if name in self._state.inherits_min_isr else 1
-            config = {"name": "min.insync.replicas", "value": str(found)}
+            min_isr = self._state.min_isr.get(name, UNKNOWN_TOPIC)
+            is_inherited = name in self._state.inherits_min_isr
+            source = STATIC_BROKER_CONFIG if is_inherited else DYNAMIC_TOPIC_CONFIG
+            config = {"name": "min.insync.replicas", "value": str(min_isr)}
             # Versions before 1.0 use ``is_default``.
-            config |= {"config_source": source, "is_default": source == 4}
+            config |= {"config_source": source, "is_default": is_inherited}
             others = self._state.configs.get(name, {})
             configs = [config, *({"name": key, "value": others[key]} for key in others)]
             for key, (value, origin) in self._state.topic_settings.get(name, {}).items():
                 configs.append({"name": key, "value": value, "config_source": origin})
             wanted = [entry for entry in configs if entry["name"] in resource.configuration_keys]
-            told = {"error_code": 0, "configs": wanted}
-            if isinstance(found, str):
-                told = {"error_code": code_of(found), "configs": []}
-            results.append({"resource_type": 2, "resource_name": name, **told})
+            result = {"error_code": 0, "configs": wanted}
+            if isinstance(min_isr, str):
+                result = {"error_code": code_of(min_isr), "configs": []}
+            results.append({"resource_type": TOPIC_RESOURCE, "resource_name": name, **result})
         return {"results": results}
 
     def _describe_groups(self, _request: Any) -> Any:
@@ -644,12 +709,17 @@ class Session(StrictAttributes):
 
     def _describe_acls(self, request: Any) -> Any:
         filters = (request.resource_name_filter, request.principal_filter, request.host_filter)
-        found = [
-            {"resource_type": 2, "resource_name": name, "pattern_type": kind, "acls": []}
-            for name, kind in self._state.acls.items()
+        resources = [
+            {
+                "resource_type": TOPIC_RESOURCE,
+                "resource_name": name,
+                "pattern_type": pattern_type,
+                "acls": [],
+            }
+            for name, pattern_type in self._state.acls.items()
             if filters == (None, None, None)  # "" is not a wildcard, and matches nothing
         ]
-        return {"resources": found}
+        return {"resources": resources}
 
     def _list_partition_reassignments(self, _request: Any) -> Any:
         names = ("partition_index", "adding_replicas", "removing_replicas")
@@ -666,15 +736,17 @@ class Session(StrictAttributes):
         return {"topics": topics}
 
     def _elect_leaders(self, request: Any) -> Any:
-        asked = {one.topic: list(one.partitions) for one in request.topic_partitions}
-        self._state.elections.append(asked)
+        requested = {entry.topic: list(entry.partitions) for entry in request.topic_partitions}
+        self._state.elections.append(requested)
         error = self._error("ElectLeadersPartition")
         results = [
             {
                 "topic": topic,
-                "partition_result": [{"partition_id": one, "error_code": error} for one in found],
+                "partition_result": [
+                    {"partition_id": number, "error_code": error} for number in numbers
+                ],
             }
-            for topic, found in asked.items()
+            for topic, numbers in requested.items()
         ]
         return {"replica_election_results": results}
 
@@ -686,32 +758,35 @@ def topic_of(name: str, partitions: tuple[FakePartition, ...], error: str = "") 
         "name": name,
         "partitions": [
             {
-                "error_code": code_of(one.error),
+                "error_code": code_of(partition.error),
                 "partition_index": number,
-                "leader_id": one.leader,
-                "replica_nodes": list(one.replicas),
-                "isr_nodes": list(one.isr),
-                "offline_replicas": list(one.offline),
+                "leader_id": partition.leader,
+                "replica_nodes": list(partition.replicas),
+                "isr_nodes": list(partition.isr),
+                "offline_replicas": list(partition.offline),
             }
-            for number, one in enumerate(partitions)
+            for number, partition in enumerate(partitions)
         ],
     }
 
 
 def _message(kind: Any, fields: Mapping[str, Any]) -> Any:
     """Build a kafka-python message, including nested structs, from a mapping of its fields."""
-    made = {}
-    # For example, not every response has an error code.
+    values = {}
+    # Skip the fields that this message lacks. For example, not every response has an error code.
     for name in fields.keys() & kind.fields.keys():
-        made[name], field = fields[name], kind.fields[name]
+        values[name] = fields[name]
+        field = kind.fields[name]
         if field.is_struct_array():
-            parts = [one if isinstance(one, dict) else vars(one) for one in fields[name]]
-            made[name] = [_message(field.data_class, one) for one in parts]
-    return kind(**made)
+            parts = [part if isinstance(part, dict) else vars(part) for part in fields[name]]
+            values[name] = [_message(field.data_class, part) for part in parts]
+    return kind(**values)
 
 
-def _snake(name: str) -> str:
-    return "".join(f"_{one.lower()}" if one.isupper() else one for one in name).lstrip("_")
+def _snake_case(name: str) -> str:
+    return "".join(f"_{letter.lower()}" if letter.isupper() else letter for letter in name).lstrip(
+        "_"
+    )
 
 
 @cache

@@ -28,7 +28,11 @@ class Keyed(StrictAttributes):
     def write(self, cluster):
         numbers = self.numbers or range(cluster.topics[self.topic])
         partitions = [PartitionId(self.topic, number) for number in numbers]
-        reachable = [item for item in partitions if not self.is_locked_out or cluster.serves(item)]
+        reachable = [
+            partition
+            for partition in partitions
+            if not self.is_locked_out or cluster.serves(partition)
+        ]
         if self.runs(cluster.now) and (reachable == partitions or not self.blocks):
             cluster.ends.update(dict.fromkeys(reachable, self.rate))
 

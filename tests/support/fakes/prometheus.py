@@ -9,7 +9,7 @@ from kafka_rolling_restart.settings.access import MetricsAccess
 from tests.support.fakes.common import FakeClock
 from tests.support.fakes.http import FakeServer, Reply, Request
 
-ACCESS = MetricsAccess(9404, "/metrics", 30)
+ACCESS = MetricsAccess(port=9404, prefix="/metrics", timeout=30)
 # The same four metrics under the names that common exporter rules give them. The samples were
 # written for these tests.
 FAMILIES = {
@@ -66,12 +66,12 @@ class FakeExporter(FakeServer):
         if "jmx_scrape_duration_seconds" not in text:
             lines.append(f"jmx_scrape_duration_seconds 0.{len(self.requests)}")
         if wanted := self.queries[-1].get("name[]"):
-            lines = [one for one in lines if one.partition("{")[0].partition(" ")[0] in wanted]
+            lines = [line for line in lines if line.partition("{")[0].partition(" ")[0] in wanted]
         return Reply("".join(f"{line}\n" for line in lines).encode())
 
     @property
     def queries(self) -> list[dict[str, list[str]]]:
-        return [parse_qs(urlsplit(str(one.url)).query) for one in self.requests]
+        return [parse_qs(urlsplit(str(request.url)).query) for request in self.requests]
 
     @property
     def filtered(self) -> list[bool]:

@@ -20,10 +20,10 @@ class FakeShell(StrictAttributes):
     def __init__(
         self, answers: dict[str, tuple[int, str]] | None = None, refuses: bool = False
     ) -> None:
-        there = (0, "/usr/sbin/service")
+        service_found = (0, "/usr/sbin/service")
         self.responses = {
             "id -u\n": (0, "0"),
-            "sh -c 'command -v service'": there,
+            "sh -c 'command -v service'": service_found,
             **(answers or {}),
         }
         self.refuses = refuses
@@ -46,24 +46,24 @@ class FakeShell(StrictAttributes):
     def close(self) -> None:
         pass
 
-    def run(self, command: str, limit: float, **how: Any) -> CommandResult:
+    def run(self, command: str, limit: float, **options: Any) -> CommandResult:
         if self.refuses:
             raise SshError("ssh n1: Connection refused", code="ssh-unreachable")
-        if against := how.get("find_blocker", no_blocker)():
-            raise SshError(against)
-        if not how.get("may_log_in", True):
-            self.without_login.append(how["shown"])
-        if how.get("is_query"):
-            self.queries.append(how.get("script") or command)
+        if blocker := options.get("find_blocker", no_blocker)():
+            raise SshError(blocker)
+        if not options.get("may_log_in", True):
+            self.without_login.append(options["shown"])
+        if options.get("is_query"):
+            self.queries.append(options.get("script") or command)
         else:
             self.sent.append(command)
-        command = how.get("script") or how.get("shown") or command.removeprefix(IN_ENGLISH)
-        self.secrets[command] = how.get("secret")
+        command = options.get("script") or options.get("shown") or command.removeprefix(IN_ENGLISH)
+        self.secrets[command] = options.get("secret")
         self.commands_run.append(command)
-        status, text, *complaint = self.responses.get(command, (1, ""))
-        if status == 0:
-            return CommandResult(command, status, text, 0.1, *complaint)
-        return CommandResult(command, status, "", 0.1, stderr=text)
+        exit_code, text, *stderr = self.responses.get(command, (1, ""))
+        if exit_code == 0:
+            return CommandResult(command, exit_code, text, 0.1, *stderr)
+        return CommandResult(command, exit_code, answer="", seconds=0.1, stderr=text)
 
 
 def finish(command: HostCommand) -> None:

@@ -33,10 +33,10 @@ def read_http_request(connection: socket.socket) -> bytes:
     The result is empty if there are no more requests.
     """
     data = b""
-    while b"\r\n\r\n" not in data and (piece := connection.recv(65536)):
-        data += piece
+    while b"\r\n\r\n" not in data and (chunk := connection.recv(65536)):
+        data += chunk
     head, _, body = data.partition(b"\r\n\r\n")
     length = re.search(rb"(?i)content-length: (\d+)", head)
-    while length and len(body) < int(length[1]) and (piece := connection.recv(65536)):
-        body += piece
+    while length and len(body) < int(length[1]) and (chunk := connection.recv(65536)):
+        body += chunk
     return head + b"\r\n\r\n" + body if data else b""

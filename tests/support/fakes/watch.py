@@ -10,15 +10,21 @@ from tests.simulation.clock import WorldClock
 from tests.support.fakes.common import HEALTHY_METRICS, NoClusterState
 from tests.support.strict import StrictAttributes
 
-BROKER_1, BROKER_2, BROKER_3 = (Broker(one, f"n{one}") for one in (1, 2, 3))
-ANSWERS = MetricsReading(0, 0, jvm=Jvm(1, 1), metrics=HEALTHY_METRICS)
-NO_PROXY = MetricsReading(0, 0, reason="Connection refused", refusal=Refusal.SOURCE)
+BROKER_1, BROKER_2, BROKER_3 = (Broker(node_id, f"n{node_id}") for node_id in (1, 2, 3))
+ANSWERS = MetricsReading(
+    asked_at=0, answered_at=0, jvm=Jvm(start_ms=1, uptime_ms=1), metrics=HEALTHY_METRICS
+)
+NO_PROXY = MetricsReading(
+    asked_at=0, answered_at=0, reason="Connection refused", refusal=Refusal.SOURCE
+)
 
 
 class FakeMetricsSource(StrictAttributes):
     def __init__(self, reading: MetricsReading) -> None:
-        self.reading, self.reads = reading, 0
-        self.shows_process, self.shows_metrics = reading.shows_process, reading.shows_metrics
+        self.reading = reading
+        self.reads = 0
+        self.shows_process = reading.shows_process
+        self.shows_metrics = reading.shows_metrics
 
     def read(self) -> MetricsReading:
         self.reads += 1
@@ -34,13 +40,14 @@ class FakeRegistry(NoClusterState):
     def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Membership]:
         if self._members is None:
             return dict.fromkeys(ids, Membership(Presence.UNKNOWN))
-        there, gone = Membership(Presence.PRESENT), Membership(Presence.ABSENT)
-        return {one: there if one in self._members else gone for one in ids}
+        present = Membership(Presence.PRESENT)
+        absent = Membership(Presence.ABSENT)
+        return {node_id: present if node_id in self._members else absent for node_id in ids}
 
 
 def make_watch(
-    source: FakeMetricsSource, registry: FakeRegistry | None = None, **more: Any
+    source: FakeMetricsSource, registry: FakeRegistry | None = None, **options: Any
 ) -> ClusterWatch:
     return ClusterWatch(
-        {1: BROKER_1}, registry or FakeRegistry(), {1: source}, WorldClock(), **more
+        {1: BROKER_1}, registry or FakeRegistry(), {1: source}, WorldClock(), **options
     )

@@ -17,7 +17,8 @@ from tests.support.strict import StrictAttributes
 class FakeEnsemble(StrictAttributes):
     """A fake ZooKeeper connection that serves the znodes in ``nodes``."""
 
-    hosts, timeout = "127.0.0.1:1", 10.0
+    hosts = "127.0.0.1:1"
+    timeout = 10.0
     # Supplied by the tests that take the lock.
     clock: Any
     connected: bool
@@ -45,7 +46,7 @@ class FakeEnsemble(StrictAttributes):
         return path in self.nodes
 
     def children(self, path: str) -> list[str]:
-        return [one.rpartition("/")[2] for one in self.nodes if one.startswith(path)]
+        return [znode.rpartition("/")[2] for znode in self.nodes if znode.startswith(path)]
 
 
 class ZooKeeperHarness(StrictAttributes):
@@ -55,8 +56,10 @@ class ZooKeeperHarness(StrictAttributes):
         self.kafka = FakeCluster()
         self.kafka.migrate(1, 2, 3)  # all are in ZooKeeper mode
         clock: Any = WorldClock()
-        self.brokers = Brokers(self.kafka.client(clock), clock, 5.0, has_zookeeper=True)
-        self.brokers.addresses = {one: self.kafka.nodes[one].address for one in (1, 2, 3)}
+        self.brokers = Brokers(self.kafka.client(clock), clock, timeout=5.0, has_zookeeper=True)
+        self.brokers.addresses = {
+            broker_id: self.kafka.nodes[broker_id].address for broker_id in (1, 2, 3)
+        }
         self.ensemble: Any = FakeEnsemble()
         self.registry = ZooKeeper(self.ensemble, self.brokers)
         assert self.registry._try_kafka(3) == []
@@ -72,14 +75,20 @@ class ZooKeeperHarness(StrictAttributes):
     def silence(self, *ids: int) -> None:
         """Make these brokers close every connection, and all others respond normally."""
         self.kafka.set_state(behaviour="")
-        for one in ids:
-            self.kafka.set_state(one, behaviour="close")
+        for broker_id in ids:
+            self.kafka.set_state(broker_id, behaviour="close")
 
 
 def register_brokers(scene: ZooKeeperHarness, *ids: int, version: int = 5) -> None:
-    for one in ids:
+    for broker_id in ids:
         host, port = (
-            scene.kafka.nodes[one].address if one in scene.kafka.nodes else ("127.0.0.1", 1)
+            scene.kafka.nodes[broker_id].address
+            if broker_id in scene.kafka.nodes
+            else ("127.0.0.1", 1)
         )
-        told = {"version": version, "host": host, "endpoints": [f"PLAINTEXT://{host}:{port}"]}
-        scene.ensemble.nodes[f"/brokers/ids/{one}"] = json.dumps(told).encode()
+        registration = {
+            "version": version,
+            "host": host,
+            "endpoints": [f"PLAINTEXT://{host}:{port}"],
+        }
+        scene.ensemble.nodes[f"/brokers/ids/{broker_id}"] = json.dumps(registration).encode()

@@ -18,12 +18,12 @@ START = f'{sys.executable} -c "$PROGRAM"'
 
 def programs_in(folder: Path) -> list[int]:
     """Return the pids of the processes with this working directory. A killed process has none."""
-    found = []
+    pids = []
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # the process has exited
             if (process / "cwd").readlink() == folder:
-                found.append(int(process.name))
-    return found
+                pids.append(int(process.name))
+    return pids
 
 
 def _take_terminal() -> None:
@@ -50,7 +50,7 @@ class Shell:
             preexec_fn=_take_terminal,
         )
         os.close(slave)
-        self._seen = ""
+        self._output = ""
         self.wait_for(PROMPT)
 
     def type(self, text: str) -> None:
@@ -59,19 +59,19 @@ class Shell:
     def wait_for(self, text: str, seconds: float = 60.0) -> str:
         """Wait for ``text``, consume the output through it, and return what preceded it."""
         until = time.monotonic() + seconds
-        while text not in self._seen:
-            left = until - time.monotonic()
-            assert left > 0, f"{text!r} was not shown: {self._seen!r}"
-            if select.select([self._master], [], [], left)[0]:
-                self._seen += os.read(self._master, 65536).decode()
-        before, _, self._seen = self._seen.partition(text)
+        while text not in self._output:
+            remaining_s = until - time.monotonic()
+            assert remaining_s > 0, f"{text!r} was not shown: {self._output!r}"
+            if select.select([self._master], [], [], remaining_s)[0]:
+                self._output += os.read(self._master, 65536).decode()
+        before, _, self._output = self._output.partition(text)
         return before
 
     def shows(self, text: str) -> bool:
         """Return whether ``text`` has been printed yet, without consuming the output."""
         while select.select([self._master], [], [], 0)[0]:
-            self._seen += os.read(self._master, 65536).decode()
-        return text in self._seen
+            self._output += os.read(self._master, 65536).decode()
+        return text in self._output
 
     @property
     def reads_lines(self) -> bool:
@@ -93,7 +93,7 @@ class Shell:
         threads = Path(f"/proc/{os.tcgetpgrp(self._master)}/task")
 
         def is_blocked() -> bool:
-            # twice, because one thread may wake another while their states are read
+            # Read the states twice, because one thread may wake another in between.
             files = list(threads.glob("*/status")) * 2
             return all("State:\tS" in file.read_text() for file in files)
 
@@ -102,8 +102,8 @@ class Shell:
     def require_lines(self) -> None:
         """Assert that a newly started program finds the terminal in canonical mode with echo on."""
         self.type("stty -a | tr ' ;' '\\n\\n' | grep -xE -e '-?(icanon|echo)' | tr '\\n' ,\n")
-        said = self.wait_for("echo,")  # a mode that is off has a - before it
-        assert said.endswith("icanon,") and not said.endswith("-icanon,")
+        modes = self.wait_for("echo,")  # a mode that is off has a - before it
+        assert modes.endswith("icanon,") and not modes.endswith("-icanon,")
 
     def hang_up(self) -> None:
         """Close the terminal and kill the shell, but not its children."""

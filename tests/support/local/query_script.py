@@ -16,19 +16,29 @@ HEAD = [
     f"boot {BOOT_ID}",
     "ticks 100",
 ]
-SEES = ["init 1 (systemd) S 0 1 1 0 -1 4194560 9 8 7 6 5 4 3 2 20 0 1 0 3 170000000 3000"]
+INIT_PROCESS = ["init 1 (systemd) S 0 1 1 0 -1 4194560 9 8 7 6 5 4 3 2 20 0 1 0 3 170000000 3000"]
 
 CGROUP = "/system.slice/kafka.service"
-JAVA = """\
+JAVA_TEMPLATE = """\
 java {pid} {status} {length}
 stat {pid} (java) {state} {parent} {pid} {pid} 0 -1 {flags} 1 2 3 4 5 6 7 8 20 0 {threads} 0 \
 {ticks} 70 9 18446744073709551615 1 1 0 0 0 {pending} 0 4096 16796879 0 0 0 17 1
 cgroup {group}
 file {file}"""
-USUAL = {"status": 0, "length": 9137, "state": "S", "parent": 1, "flags": 1077944320, "threads": 90}
-USUAL |= {"ticks": 300000, "pending": 0, "group": CGROUP, "file": "/etc/kafka/server.properties"}
-# what `systemctl show` of systemd 252 prints
-SYSTEMD = """\
+JAVA_DEFAULTS = {
+    "status": 0,
+    "length": 9137,
+    "state": "S",
+    "parent": 1,
+    "flags": 1077944320,
+    "threads": 90,
+    "ticks": 300000,
+    "pending": 0,
+    "group": CGROUP,
+    "file": "/etc/kafka/server.properties",
+}
+# The output of `systemctl show` in systemd 252.
+UNIT_TEMPLATE = """\
 Restart on-failure
 TimeoutStopUSec 1min 30s
 NRestarts 2
@@ -45,26 +55,26 @@ PROGRAM = "/opt/kafka/bin/kafka-server-start.sh"
 
 
 def java_lines(
-    pid: int, *, settings: Sequence[str] = (), stopping: str = "", **unusual: object
+    pid: int, *, settings: Sequence[str] = (), stopping: str = "", **overrides: object
 ) -> list[str]:
-    lines = JAVA.format(**{**USUAL, **unusual, "pid": pid}).splitlines()
+    lines = JAVA_TEMPLATE.format(**{**JAVA_DEFAULTS, **overrides, "pid": pid}).splitlines()
     lines += [f"set {line}" for line in settings]
     return [*lines, f"stopping {stopping}"] if stopping else lines
 
 
 def unit_lines(
-    active: str = "active", sub: str = "running", main: int = 812, name: str = "", **unusual: str
+    active: str = "active", sub: str = "running", main: int = 812, name: str = "", **overrides: str
 ) -> list[str]:
     """Return the output lines for a unit, including its main process if ``name`` is given."""
-    usual = {"program": PROGRAM, "invocation": INVOCATION, "began": "3000150000"}
+    defaults = {"program": PROGRAM, "invocation": INVOCATION, "began": "3000150000"}
     group = "" if active == "inactive" else CGROUP
-    said = {**usual, **unusual, "active": active, "sub": sub, "main": main, "group": group}
-    lines = SYSTEMD.format(**said).splitlines()
+    values = {**defaults, **overrides, "active": active, "sub": sub, "main": main, "group": group}
+    lines = UNIT_TEMPLATE.format(**values).splitlines()
     return [*lines, f"main {name}"] if name else lines
 
 
 def query_output(*parts: list[str], end: bool = True, sees: bool = True) -> str:
-    lines = [*HEAD, *(SEES if sees else []), *(line for part in parts for line in part)]
+    lines = [*HEAD, *(INIT_PROCESS if sees else []), *(line for part in parts for line in part)]
     return "\n".join([*lines, "end"] if end else lines)
 
 
@@ -83,9 +93,9 @@ def run_query(shell: str, name: str, *arguments: object, path: str = "") -> str:
 
 def run_in_shell(shell: str, line: str, script: str, path: str = "") -> str:
     """Run a command line through the user's login shell, as sshd does."""
-    words = [shell, "sh", "-c"] if shell.endswith("busybox") else [shell, "-c"]
-    ended = subprocess.run(
-        [*words, line],
+    shell_command = [shell, "sh", "-c"] if shell.endswith("busybox") else [shell, "-c"]
+    process = subprocess.run(
+        [*shell_command, line],
         input=script,
         env={**os.environ, "PATH": f"{path}:{os.environ['PATH']}"},
         capture_output=True,
@@ -94,5 +104,5 @@ def run_in_shell(shell: str, line: str, script: str, path: str = "") -> str:
         check=True,
         cwd="/",
     )
-    assert ended.stderr == ""
-    return ended.stdout
+    assert process.stderr == ""
+    return process.stdout

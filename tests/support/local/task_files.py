@@ -13,10 +13,11 @@ from kafka_rolling_restart.task import Tasks, load
 @pytest.fixture
 def task_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     monkeypatch.chdir(tmp_path)
-    path, known = list(sys.path), set(sys.modules)
+    original_path = list(sys.path)
+    original_modules = set(sys.modules)
     yield tmp_path
-    sys.path[:] = path
-    for name in set(sys.modules) - known:
+    sys.path[:] = original_path
+    for name in set(sys.modules) - original_modules:
         del sys.modules[name]
 
 

@@ -28,8 +28,8 @@ class FakeTerminal:
         self.resize(columns, lines)
         self.clock = WorldClock()
         self.clock.sleep(100)  # advance to the time when the second broker is stopped
-        how = {"verbose": False, "has_signs": False, "stderr": self.slave} | options
-        self.screen = TerminalScreen(now=self.clock.now, stdout=self.slave, **how)
+        screen_options = {"verbose": False, "has_signs": False, "stderr": self.slave} | options
+        self.screen = TerminalScreen(now=self.clock.now, stdout=self.slave, **screen_options)
 
     def show(self, *items: object) -> list[str]:
         """Pass the items to the screen in order, let it go idle, and return the visible lines."""
@@ -61,5 +61,5 @@ class FakeTerminal:
 
 @contextmanager
 def terminal(**options: Any) -> Iterator[FakeTerminal]:
-    with closing(FakeTerminal(**options)) as seen:
-        yield seen
+    with closing(FakeTerminal(**options)) as fake_terminal:
+        yield fake_terminal

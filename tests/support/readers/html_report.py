@@ -2,7 +2,7 @@
 
 from html.parser import HTMLParser
 
-VOID = {"meta", "link", "br"}
+VOID_ELEMENTS = {"meta", "link", "br"}
 ELEMENTS = {
     *("html", "head", "meta", "title", "link", "style", "body", "header", "main", "footer"),
     *("section", "div", "p", "h1", "h2", "b", "i", "br", "span", "code", "ul", "li", "time"),
@@ -22,13 +22,13 @@ class Reader(HTMLParser):
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         assert tag in ELEMENTS, tag
-        found = dict(attrs)
-        assert len(found) == len(attrs)
-        for name, value in found.items():
+        attributes = dict(attrs)
+        assert len(attributes) == len(attrs)
+        for name, value in attributes.items():
             assert not name.startswith("on") and name not in ("src", "action", "srcdoc")
             assert name != "href" or (value or "").startswith("data:image/svg+xml,")
-        self.seen.append((tag, found))
-        if tag not in VOID:
+        self.seen.append((tag, attributes))
+        if tag not in VOID_ELEMENTS:
             self.open.append(tag)
 
     def handle_endtag(self, tag: str) -> None:

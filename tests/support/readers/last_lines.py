@@ -1,31 +1,29 @@
-"""How what a run printed ends: the sentence with the state, its code, and the commands to type
-next."""
+"""Parse the end of a run's output: the last message, its code, and the commands to run next."""
 
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-CODED = re.compile(r"(?P<sentence>.*) \[(?P<code>[a-z0-9-]+)\]$")
+MESSAGE_WITH_CODE = re.compile(r"(?P<message>.*) \[(?P<code>[a-z0-9-]+)\]$")
 
 
 @dataclass(frozen=True)
 class Ending:
-    """The end of a run. ``sentence`` is the whole line without its code, which is empty where there
-    is none."""
+    """The last message of a run, and the lines below it."""
 
-    message: str = ""
-    code: str = ""
+    message: str = ""  # the whole line without its code
+    code: str = ""  # empty if the message has no code
     commands: tuple[str, ...] = ()
-    steps: tuple[str, ...] = ()  # the comments below the sentence
+    steps: tuple[str, ...] = ()  # the comments below the message
 
 
 def ending_of(lines: Sequence[str]) -> Ending:
-    """Return how lines end: the last one that has a code, and what stands below it."""
-    for place in range(len(lines) - 1, -1, -1):
-        found = CODED.match(lines[place].rstrip("\n"))
-        if found:
-            below = [line.rstrip("\n") for line in lines[place + 1 :]]
+    """Return the last line that has a code, with the steps and commands below it."""
+    for index in reversed(range(len(lines))):
+        match = MESSAGE_WITH_CODE.match(lines[index].rstrip("\n"))
+        if match:
+            below = [line.rstrip("\n") for line in lines[index + 1 :]]
             steps = tuple(line for line in below if line.startswith("# "))
             commands = tuple(line for line in below if line not in steps)
-            return Ending(found["sentence"], found["code"], commands, steps)
+            return Ending(match["message"], match["code"], commands, steps)
     return Ending(lines[-1].rstrip("\n") if lines else "")

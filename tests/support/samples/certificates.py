@@ -74,11 +74,13 @@ class CertificateAuthority:
         if usage is not None:
             builder = builder.add_extension(x509.ExtendedKeyUsage([usage]), critical=False)
         certificate = builder.sign(self._key, hashes.SHA256()).public_bytes(Encoding.PEM)
-        hidden: KeySerializationEncryption = (
+        encryption: KeySerializationEncryption = (
             BestAvailableEncryption(password) if password else NoEncryption()
         )
         file = self.directory / f"{name}.pem"
-        file.write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, hidden) + certificate)
+        file.write_bytes(
+            key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption) + certificate
+        )
         file.chmod(0o600)
         return file
 
@@ -91,8 +93,8 @@ def _builder(
     subject: x509.Name,
     issuer: x509.Name,
     key: ec.EllipticCurvePublicKey,
-    begins: datetime,
-    ends: datetime,
+    valid_from: datetime,
+    valid_until: datetime,
 ) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
@@ -100,8 +102,8 @@ def _builder(
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(begins)
-        .not_valid_after(ends)
+        .not_valid_before(valid_from)
+        .not_valid_after(valid_until)
     )
 
 
@@ -112,7 +114,7 @@ def chain_of(file: Path) -> tuple[bytes, ...]:
 
 
 def as_pkcs12(file: Path, password: str) -> bytes:
-    """Return a key store with the key and the certificate that `Authority.issue` wrote."""
+    """Return a key store with the key and certificate from `CertificateAuthority.issue`."""
     key = load_pem_private_key(file.read_bytes(), None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)
     certificate = x509.load_pem_x509_certificate(file.read_bytes())

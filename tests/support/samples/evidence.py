@@ -15,14 +15,19 @@ from kafka_rolling_restart.restart.observe.evidence import (
 )
 from tests.simulation.clock import WorldClock
 
-OLD_JVM, NEW_JVM = Jvm(1000, 60_000, 100), Jvm(2000, 5_000, 200)
+OLD_JVM = Jvm(start_ms=1000, uptime_ms=60_000, pid=100)
+NEW_JVM = Jvm(start_ms=2000, uptime_ms=5_000, pid=200)
 BEFORE_STOP = StateBeforeStop(
-    Membership(Presence.PRESENT, 10, "registered"), OLD_JVM, stopped_at=500.0
+    Membership(Presence.PRESENT, identity=10, description="registered"), OLD_JVM, stopped_at=500.0
 )
-MEMBER, MEMBER_AGAIN = BEFORE_STOP.registration, Membership(Presence.PRESENT, 11, "registered")
-ABSENT, UNKNOWN = Membership(Presence.ABSENT), Membership(Presence.UNKNOWN)
-EXITED, UNCHECKED, BLIND = map(OldProcess, (Presence.ABSENT, Presence.UNKNOWN, Presence.BLIND))
-REFUSED_READING = MetricsReading(600, 600, reason="404", refusal=Refusal.NODE)
+MEMBER = BEFORE_STOP.registration
+MEMBER_AGAIN = Membership(Presence.PRESENT, identity=11, description="registered")
+ABSENT = Membership(Presence.ABSENT)
+UNKNOWN = Membership(Presence.UNKNOWN)
+EXITED = OldProcess(Presence.ABSENT)
+UNCHECKED = OldProcess(Presence.UNKNOWN)
+BLIND = OldProcess(Presence.BLIND)
+REFUSED_READING = MetricsReading(asked_at=600, answered_at=600, reason="404", refusal=Refusal.NODE)
 
 
 def make_evidence(
@@ -31,19 +36,20 @@ def make_evidence(
     return RestartEvidence(registry, sample, process, is_fresh)
 
 
-SUCCEEDED, EXITED_WITH_3 = CommandResult("x", 0, "", 0.1), CommandResult("x", 3, "", 0.1)
-STILL_RUNNING, CONNECTION_BROKE, UNSENT = (
-    None,
-    SshError("it broke", sent=True),
-    SshError("no route", sent=False),
-)
+SUCCEEDED = CommandResult("x", status=0, answer="", seconds=0.1)
+EXITED_WITH_3 = CommandResult("x", status=3, answer="", seconds=0.1)
+STILL_RUNNING = None
+CONNECTION_BROKE = SshError("it broke", sent=True)
+UNSENT = SshError("no route", sent=False)
 
 
 def sent_command(clock: WorldClock, end: Any, still_runs: Any = lambda: True) -> Command:
     """Return a command that was just sent. ``end`` is its result, its error, or `STILL_RUNNING`."""
-    run: Future[CommandResult] = Future()
-    if end is not STILL_RUNNING:
-        (run.set_exception if isinstance(end, Exception) else run.set_result)(end)
-    sent = Command("start", HostCommand(run, still_runs), clock.now(), clock)
-    sent.poll()
-    return sent
+    future: Future[CommandResult] = Future()
+    if isinstance(end, Exception):
+        future.set_exception(end)
+    elif end is not STILL_RUNNING:
+        future.set_result(end)
+    command = Command("start", HostCommand(future, still_runs), clock.now(), clock)
+    command.poll()
+    return command

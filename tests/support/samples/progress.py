@@ -10,7 +10,9 @@ PENDING = tuple(map(Record, BROKERS))
 DONE = replace(PENDING[0], state=State.RESTARTED, stopped_at=1010, gone_at=1015, back_at=1040)
 DONE = replace(DONE, healthy_at=1050, recovered_at=1100)
 RESTARTING = replace(PENDING[1], state=State.RESTARTING, step=Step.STOPPING, stopped_at=1100)
-WAITING = Progress(1000, 1000, PENDING, Step.WAITING, step_began=1000, count=12)
+WAITING = Progress(
+    now=1000, began=1000, records=PENDING, step=Step.WAITING, step_began=1000, count=12
+)
 STOPPING = replace(
     WAITING,
     now=1110,

@@ -9,9 +9,9 @@ FILE = Path(__file__).with_name("describe-configs-4.1.json")
 def broker_settings(has_dynamic_retention=False):
     """Return `FakeState.broker_settings` of a broker with log.retention.hours=720."""
     recorded = json.loads(FILE.read_text())
-    return recorded["broker"] | (
-        recorded["with dynamic retention"] if has_dynamic_retention else {}
-    )
+    if has_dynamic_retention:
+        return recorded["broker"] | recorded["with dynamic retention"]
+    return recorded["broker"]
 
 
 def topic_settings():

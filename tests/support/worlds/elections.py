@@ -10,20 +10,20 @@ from tests.support.worlds.single_restart import SingleRestartWorld
 class Elections(StrictAttributes):
     """Returns or raises the prepared results in order, and then repeats the last one."""
 
-    def __init__(self, *answers: Sequence[Partition] | Exception | None) -> None:
-        self.answers = list(answers)
+    def __init__(self, *results: Sequence[Partition] | Exception | None) -> None:
+        self.answers = list(results)
         self.asked: list[list[int]] = []
 
     def __call__(self, brokers: Collection[int], timeout: float) -> Sequence[Partition] | None:
         self.asked.append(list(brokers))
-        found = self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
-        if isinstance(found, Exception):
-            raise found
-        return found
+        result = self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
+        if isinstance(result, Exception):
+            raise result
+        return result
 
 
-def run(*answers: Sequence[Partition] | Exception) -> SingleRestartWorld:
-    scene = SingleRestartWorld()
-    scene.elect_leaders = Elections(*answers)
-    assert scene.run().exit_code == 0
-    return scene
+def run(*results: Sequence[Partition] | Exception) -> SingleRestartWorld:
+    world = SingleRestartWorld()
+    world.elect_leaders = Elections(*results)
+    assert world.run().exit_code == 0
+    return world

@@ -26,7 +26,11 @@ class FileWorld(World):
         schedule = {"brokers": (BrokerBehaviour(),) * 3, "registry": KRAFT, **schedule}
         super().__init__(Schedule(elects_leaders=True, **schedule))
         self.elections = []
-        self.registry.elect_preferred = lambda ids, _timeout: self.elections.extend(ids) or ()
+        self.registry.elect_preferred = self._record_election
+
+    def _record_election(self, ids, _timeout):
+        self.elections.extend(ids)
+        return ()
 
     def _file_now(self, server):
         was_stopped = any(stop.server is server for stop in self.stops)
@@ -51,15 +55,15 @@ class FileWorld(World):
     def fail_settings_requests(self, numbers):
         """Let these DescribeConfigs requests time out, counted from 1."""
         request = self.registry.running_settings
-        sent = []
+        requested_ids = []
 
-        def flaky(node_id):
-            sent.append(node_id)
-            if len(sent) in numbers:
+        def request_or_time_out(node_id):
+            requested_ids.append(node_id)
+            if len(requested_ids) in numbers:
                 raise RegistryUnavailable("timed out")
             return request(node_id)
 
-        self.registry.running_settings = flaky
+        self.registry.running_settings = request_or_time_out
 
 
 def world_with_replaced_file(new_file, **schedule):

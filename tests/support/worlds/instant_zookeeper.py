@@ -1,4 +1,4 @@
-"""A fixture for a simulated ZooKeeper that answers without delay."""
+"""A fixture for a simulated ZooKeeper that responds without delay."""
 
 import pytest
 

@@ -30,6 +30,11 @@ simulation_settings = settings(
     suppress_health_check=list(HealthCheck),
 )
 
+
+def _with_usable_listener(schedule: Schedule) -> Schedule:
+    return replace(schedule, has_usable_listener=True)
+
+
 MIGRATING = "from zookeeper to kraft"
 ZOOKEEPER_WITH_LISTENERS = "zookeeper and brokers with open ports"
 EXPORTERS = "zookeeper with exporters"
@@ -37,16 +42,14 @@ SHARED_HOST = "several nodes on a machine"
 FAULT_BEFORE_STOP = "kraft right before a stop"
 SCHEDULES_BY_CLUSTER_KIND = {
     ZOOKEEPER: SCHEDULES,
-    ZOOKEEPER_WITH_LISTENERS: SCHEDULES.map(lambda one: replace(one, has_usable_listener=True)),
+    ZOOKEEPER_WITH_LISTENERS: SCHEDULES.map(_with_usable_listener),
     EXPORTERS: EXPORTER_SCHEDULES,
     KRAFT: KRAFT_SCHEDULES,
     MIGRATING: MIGRATING_SCHEDULES,
     SHARED_HOST: SHARED_HOST_SCHEDULES,
     FAULT_BEFORE_STOP: FAULT_BEFORE_STOP_SCHEDULES,
     "busy kraft": busy(KRAFT_SCHEDULES),
-    "busy zookeeper": busy(
-        SCHEDULES | SCHEDULES.map(lambda one: replace(one, has_usable_listener=True))
-    ),
+    "busy zookeeper": busy(SCHEDULES | SCHEDULES.map(_with_usable_listener)),
     "one or two voters": SMALL_QUORUMS,
 }
 

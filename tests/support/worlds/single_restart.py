@@ -38,22 +38,25 @@ class SingleRestartWorld(World):
     ) -> None:
         brokers = (broker, *[HEALTHY_BROKER] * unplanned_brokers)
         super().__init__(Schedule(brokers=brokers, faults=faults, plan_size=1, **schedule))
-        self.host, self.machine = self.hosts[0], self.machines[0]
+        self.host = self.hosts[0]
+        self.machine = self.machines[0]
         self.pre_stop: list[Any] = []
         self.post_stop: list[Any] = []
         self.post_start: list[Any] = []
         self.task_timeout: float | None = None
-        self.unregistered_brokers: dict[
-            int, Broker
-        ] = {}  # brokers that are not registered anywhere
+        self.unregistered_brokers: dict[int, Broker] = {}
         self.elect_leaders: Any = None  # if set, it enables and handles preferred leader elections
         self.marker: RecoveryMarker | None = None
         self.availability = AvailabilityRule()
-        self.ssh_closed_at: list[
-            float
-        ] = []  # when the connections to the broker's host were closed
+        # When the connections to the broker's host were closed.
+        self.ssh_closed_at: list[float] = []
         close = self.host.close
-        self.host.close = lambda: (self.ssh_closed_at.append(self.clock.now()), close())[1]  # type: ignore
+
+        def record_and_close() -> None:
+            self.ssh_closed_at.append(self.clock.now())
+            close()
+
+        self.host.close = record_and_close  # type: ignore[method-assign]
 
     @property
     def server(self) -> Server:
@@ -82,16 +85,26 @@ class SingleRestartWorld(World):
 
     def run_with_report(self, folder: Path, status: int) -> dict[str, Any]:
         """Run the roll with a report file, and return the file's final content."""
-        path, who = folder / "r.json", {"user": "me", "host": "h", "pid": 1}
-        run = Run("1", ["x"], "main", "zk", None, who, BEGAN, self.clock.now())
+        path = folder / "r.json"
+        holder = {"user": "me", "host": "h", "pid": 1}
+        run = Run(
+            tool="1",
+            command=["x"],
+            cluster="main",
+            registry="zk",
+            configuration=None,
+            holder=holder,
+            began=BEGAN,
+            now=self.clock.now(),
+        )
         self.report.file = file = ReportFile(str(path), run, raising(AssertionError()))
         file.open()
-        said = self.run_expecting(status)
-        found: dict[str, Any] = parse_report(path.read_text())
-        assert (found["status"], found["outcome"]) == (status, said)
-        assert found["ended"] is not None
-        assert (found["step"]["name"], found["step"]["brokers"]) == ("ended", [])
-        return found
+        message = self.run_expecting(status)
+        report: dict[str, Any] = parse_report(path.read_text())
+        assert (report["status"], report["outcome"]) == (status, message)
+        assert report["ended"] is not None
+        assert (report["step"]["name"], report["step"]["brokers"]) == ("ended", [])
+        return report
 
 
 class Task:
@@ -126,28 +139,32 @@ def start_externally(scene: SingleRestartWorld) -> None:
     scene.clock.sleep(40)
 
 
-def three_voter_state(*behind: int) -> ClusterState:
-    replicas = (QuorumReplica(one, None if one in behind else 0.0, 9) for one in (1, 2, 3))
-    quorum = Quorum(2, 1, tuple(replicas))
-    return ClusterState(0, 0, sources=(2,), partitions=1, quorum=quorum)
+def three_voter_state(*lagging_ids: int) -> ClusterState:
+    replicas = (
+        QuorumReplica(voter_id, behind_s=None if voter_id in lagging_ids else 0.0, log_end=9)
+        for voter_id in (1, 2, 3)
+    )
+    quorum = Quorum(leader=2, epoch=1, voters=tuple(replicas))
+    return ClusterState(asked_at=0, answered_at=0, sources=(2,), partitions=1, quorum=quorum)
 
 
 UNDER_REPLICATED = replace(
-    three_voter_state(), under_replicated=(Partition("t", 0, (1, 2), (1,), 1),)
+    three_voter_state(), under_replicated=(Partition("t", 0, replicas=(1, 2), isr=(1,), leader=1),)
 )
 
 
-def world_with_gate_states(*glances: ClusterState) -> SingleRestartWorld:
+def world_with_gate_states(*states: ClusterState) -> SingleRestartWorld:
     """Return a cluster in which the broker is a voter, and every health check passes.
 
-    The checks right before a stop get the states in ``glances`` in order. The last one repeats.
+    The checks right before a stop get these ``states`` in order. The last one repeats.
     """
-    scene, left = SingleRestartWorld(registry=KRAFT, combined=True), list(glances)
+    world = SingleRestartWorld(registry=KRAFT, combined=True)
+    remaining = list(states)
 
     def state(restarted: Collection[int] = (), timeout: float | None = None) -> ClusterState:
         if timeout is None:
             return three_voter_state()
-        return left.pop(0) if len(left) > 1 else left[0]
+        return remaining.pop(0) if len(remaining) > 1 else remaining[0]
 
-    scene.registry.state = state
-    return scene
+    world.registry.state = state
+    return world
