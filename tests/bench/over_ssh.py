@@ -37,7 +37,7 @@ from tests.bench.harness import (
     set_open_file_limit,
     size,
 )
-from tests.lab.ssh_files import SshFolder
+from tests.lab.ssh_files import SshDirectory
 from tests.lab.ssh_harness import print_warning
 from tests.lab.sshd import Sshd
 from tests.lab.subnet import claim_subnet
@@ -110,7 +110,7 @@ def main(count: int) -> int:
     address = subnet.address(1)
     with tempfile.TemporaryDirectory() as name:
         home = Path(name)
-        ssh = SshFolder(home)
+        ssh = SshDirectory(home)
         # This one sshd handles the logins that would normally be spread over 1,000 hosts.
         sshd = Sshd(address, home, home, home, ssh.public_key, {"MaxStartups": str(BROKERS)})
         ssh.write(subnet.pattern, {address: sshd.host_key})

@@ -42,7 +42,7 @@ def roll(lab: Lab, *arguments: str) -> tuple[float, float]:
     unavoidable_s = sum(downtimes) + (len(downtimes) + 1) * STREAK_S
     print(
         f"{' '.join(arguments)}: {result.seconds:.1f} s; {len(downtimes)} brokers restarted, at "
-        f"most {lab.observer.most_down()} down at a time, for {min(downtimes):.1f} to "
+        f"most {lab.observer.max_down_at_once()} down at a time, for {min(downtimes):.1f} to "
         f"{max(downtimes):.1f} s; load average: {os.getloadavg()[0]:.1f}"
     )
     return result.seconds, unavoidable_s

@@ -3,5 +3,5 @@
 with Lab(brokers=3) as lab:
     lab.hosts[1].service.start_mode = "fail"
     result = lab.run("--cluster-type", "lab", "--no-confirm")
-    assert lab.observer.most_down() == 1
+    assert lab.observer.max_down_at_once() == 1
 """

@@ -34,7 +34,7 @@ from .jars import Jars
 from .observer import Observer, Reading, read_node
 from .orphan_reaper import OrphanReaper, kill_leftover_commands
 from .shared_classes import share_classes
-from .ssh_files import SshFolder
+from .ssh_files import SshDirectory
 from .sshd import Sshd
 from .subnet import Subnet, claim_subnet
 from .terminal import LiveRun
@@ -76,7 +76,7 @@ class BaseLab(ABC):
         self._orphan_reaper = OrphanReaper(self.directory)
         try:
             self._subnet = claim_subnet()
-            self.ssh = SshFolder(self.home)
+            self.ssh = SshDirectory(self.home)
             self.authority = CertificateAuthority(self.directory)
             self._write_stand_ins()
             self._boot(self._subnet)

@@ -105,16 +105,16 @@ def run_demo(with_zookeeper: bool, metrics: str | None) -> int:
                 return exit_code
             time.sleep(EXTRA_WRITE_TIME)
             produced = producer.finish()
-        most_down = lab.observer.most_down()
+        max_down_at_once = lab.observer.max_down_at_once()
         restarted = len(lab.observer.nodes_with_new_pid())
     lost = len(produced.lost)
-    noun = "broker" if most_down == 1 else "brokers"
+    noun = "broker" if max_down_at_once == 1 else "brokers"
     print(
-        f"\nAt most {most_down} {noun} down at the same time.\n"
+        f"\nAt most {max_down_at_once} {noun} down at the same time.\n"
         f"Records of the producer: {produced.acknowledged} acknowledged, "
         f"{produced.read_back} read back, {lost} lost."
     )
-    is_good = most_down == 1 and restarted == 3 and not lost and not produced.failed
+    is_good = max_down_at_once == 1 and restarted == 3 and not lost and not produced.failed
     if not is_good:
         print(f"This is wrong: please report it. {restarted} of 3 brokers were restarted.")
     print(f"Report page, for your browser: {ROOT / HTML_REPORT}")

@@ -136,7 +136,7 @@ class Observer:
     def voter_downs(self) -> list[Downtime]:
         return self._downs(self._voters, as_voter=True)
 
-    def most_down(self) -> int:
+    def max_down_at_once(self) -> int:
         return max_concurrent(self.downs())
 
     def most_voters_down(self) -> int:

@@ -37,7 +37,7 @@ def known_hosts_line(address: str, public_key: str) -> str:
     return f"[{address}]:{SSH_PORT} {public_key}\n"
 
 
-class SshFolder:
+class SshDirectory:
     """A new ~/.ssh with a key."""
 
     def __init__(self, home: Path) -> None:

@@ -81,7 +81,7 @@ def assert_roll_needs_allow_downtime(lab: KraftLab, *options: str) -> None:
     result = lab.run(*arguments, "--allow-downtime")
     assert result.exit_code == 0, result.output
     assert has_restarted(lab, sorted(node.id for node in lab.nodes)), result.output
-    assert lab.observer.most_down() <= 1
+    assert lab.observer.max_down_at_once() <= 1
     lab.wait_healthy()
 
 

@@ -53,7 +53,7 @@ def test_containers_are_restarted_one_at_a_time_with_controlled_shutdowns(
 
     assert result.exit_code == 0, result.output
     assert container_lab.observer.nodes_with_new_pid() == [1, 2, 3]
-    assert container_lab.observer.most_down() == 1
+    assert container_lab.observer.max_down_at_once() == 1
     assert stopped_cleanly(report) == [True] * 3
 
     for code in ("stop-timeout-short", "stop-loses-data"):
@@ -97,7 +97,7 @@ def test_broken_setting_stops_no_broker(container_lab: ContainerLab, properties:
     assert "[configuration-broken]" in result.output, result.output
     assert KAFKA_ERROR in result.stderr
     assert container_lab.pids() == pids
-    assert container_lab.observer.most_down() == 0
+    assert container_lab.observer.max_down_at_once() == 0
 
 
 def test_kill_and_the_errors_of_a_failed_start_are_reported(

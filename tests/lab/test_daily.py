@@ -109,7 +109,7 @@ class TestKraft:
         assert all_writes_acknowledged(produced), produced
         restarted = kraft_lab.observer.restarted()
         assert [set(restarted[:2]), set(restarted[2:4])] == RACKS
-        assert kraft_lab.observer.most_down() == 2
+        assert kraft_lab.observer.max_down_at_once() == 2
         # The HTML report, the metrics file and --notify also report the roll.
         assert "Done all 4 brokers in the plan were restarted" in text_of(html_report.read_text())
         assert 'brokers{cluster="lab/main",state="restarted"} 4\n' in metrics.read_text()
@@ -171,7 +171,7 @@ class TestZooKeeper:
         assert all_writes_acknowledged(produced), produced
         assert lab.observer.restarted() == [1, 2, 3]
         assert lab.observer.nodes_with_new_pid() == [1, 2, 3]
-        assert lab.observer.most_down() == 1
+        assert lab.observer.max_down_at_once() == 1
         assert min(lab.observer.healthy_durations()) > 0
 
     def test_ctrl_c_waits_for_the_broker_and_the_resume_command_restarts_the_rest(

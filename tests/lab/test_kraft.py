@@ -121,7 +121,7 @@ def test_upgrade_and_rollback_lose_no_record(kraft_lab: KraftLab) -> None:
 
     assert_no_data_loss(produced)
     assert not produced.refused, produced
-    assert kraft_lab.observer.most_down() == 1
+    assert kraft_lab.observer.max_down_at_once() == 1
 
 
 @on_kafka_3_and_4

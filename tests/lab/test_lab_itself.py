@@ -15,7 +15,7 @@ TIMEOUT = 30.0  # s; a generous limit for steps that are instant on an idle mach
 def test_killed_and_frozen_brokers_are_down_until_the_reset(lab: Lab) -> None:
     lab.hosts[1].kill()
     lab.hosts[2].freeze()
-    assert wait_until(lambda: lab.observer.most_down() == 2, TIMEOUT)
+    assert wait_until(lambda: lab.observer.max_down_at_once() == 2, TIMEOUT)
     assert {down.id for down in lab.observer.downs()} == {2, 3}
 
     lab.reset()

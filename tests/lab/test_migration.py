@@ -75,7 +75,7 @@ def test_roll_migrates_zookeeper_brokers_to_kraft(begin_migration: BeginMigratio
     result, produced = roll_under_writes(lab, *kafka_options(lab))
 
     assert_lossless_roll(lab, result, produced)
-    assert lab.observer.most_down() == 1
+    assert lab.observer.max_down_at_once() == 1
     assert min(lab.observer.healthy_durations()) > 0
     assert lab.registered() == []
 

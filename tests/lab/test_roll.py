@@ -30,7 +30,7 @@ def test_brokers_of_a_rack_are_restarted_together_and_no_write_is_refused(lab: L
     assert result.exit_code == 0, result.output
     restarted = lab.observer.restarted()
     assert [set(restarted[:2]), set(restarted[2:])] == [{1, 3}, {2, 4}], result.output
-    assert lab.observer.most_down() == 2, produced
+    assert lab.observer.max_down_at_once() == 2, produced
     assert all_writes_acknowledged(produced), produced
 
 
@@ -45,7 +45,7 @@ def test_roll_survives_a_crash_of_the_zookeeper_leader(lab: Lab) -> None:
 
     assert result.exit_code == 0, result.output
     assert lab.observer.restarted() == [1, 2, 3], result.output
-    assert lab.observer.most_down() == 1, result.output
+    assert lab.observer.max_down_at_once() == 1, result.output
 
 
 def is_leader(server: ZooKeeperServer) -> bool:

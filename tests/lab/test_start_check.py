@@ -92,7 +92,7 @@ class FakeNode:
     def _write_files(self):
         directory = self.directory
         CertificateAuthority(directory, "other")
-        intermediate_ca = CertificateAuthority(directory, "middle", above=self.authority)
+        intermediate_ca = CertificateAuthority(directory, "middle", parent=self.authority)
         pem = self.authority.issue("broker", "127.0.0.1")
         (directory / "broker.p12").write_bytes(as_pkcs12(pem, SECRET))
         self.authority.issue("expired", "127.0.0.1", days=-1)

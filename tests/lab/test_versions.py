@@ -31,7 +31,7 @@ def assert_safe_roll(lab: BaseLab, *arguments: str) -> CompletedRun:
     assert result.exit_code == 0, result.output
     assert result.code == "done", result.output
     assert sorted(lab.observer.restarted()) == lab.observer.nodes_with_new_pid() == [1, 2, 3]
-    assert lab.observer.most_down() == 1
+    assert lab.observer.max_down_at_once() == 1
     assert lab.observer.most_voters_down() <= 1
     assert produced.lost == (), produced
     assert produced.failed == 0, produced

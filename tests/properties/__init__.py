@@ -1,4 +1,4 @@
 import pytest
 
-# Make pytest show the values in a promise's failed assertion.
+# Make pytest show the values in an invariant's failed assertion.
 pytest.register_assert_rewrite("tests.properties.invariants")

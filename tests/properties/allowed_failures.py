@@ -12,97 +12,115 @@ from tests.simulation.schedule import OWN_NODE, FaultKind
 if TYPE_CHECKING:
     from tests.properties.invariants import SimulatedRun
 
-CUTS_OFF = (FaultKind.SSH_REFUSED, FaultKind.SSH_TIMES_OUT, FaultKind.SSH_CUT)
-BLIND = (
+SSH_FAULTS = (FaultKind.SSH_REFUSED, FaultKind.SSH_TIMES_OUT, FaultKind.SSH_CUT)
+# These faults prevent the tool from observing the cluster.
+OBSERVATION_FAULTS = (
     FaultKind.SSH_REFUSED,
     FaultKind.SSH_TIMES_OUT,
     FaultKind.DUPLICATE_PROCESS,
     FaultKind.METADATA_UNREADABLE,
+    FaultKind.PROXY_STALE,
+    FaultKind.PROXY_GARBAGE,
+    FaultKind.PROXY_DOWN,
 )
-BLIND += (FaultKind.PROXY_STALE, FaultKind.PROXY_GARBAGE, FaultKind.PROXY_DOWN)
 
 
-def was_told_to_end(story: "SimulatedRun") -> bool:
-    world, operator = story.world, story.schedule.operator
-    is_late = operator.window_s is not None and story.result.at >= world.began + operator.window_s
-    was_declined = 0 < operator.canary <= len(world.stops) and not (
-        operator.confirms and world.prompts
+def was_asked_to_stop(run: "SimulatedRun") -> bool:
+    world = run.world
+    operator = run.schedule.operator
+    is_window_over = (
+        operator.window_s is not None and run.result.at >= world.began + operator.window_s
     )
-    return story.was_terminated or bool(world.signalled) or is_late or was_declined
+    are_canaries_done = 0 < operator.canary <= len(world.stops)
+    was_confirmed = operator.confirms and world.prompts
+    was_declined = are_canaries_done and not was_confirmed
+    return run.was_terminated or bool(world.signalled) or is_window_over or was_declined
 
 
-def a_task_or_a_command_failed(story: "SimulatedRun") -> bool:
+def task_or_command_failed(run: "SimulatedRun") -> bool:
     """Return whether a task or a command failed in a way that the tool does not retry.
 
     A failed start is retried. A stop that has no effect or hits the wrong node is not.
     """
-    natures = [sent.server.behaviour for sent in story.world.stops]
-    is_wrong = (
-        any(nature.stop.stops_nodes != OWN_NODE for nature in natures)
-        and story.schedule.nodes_on_first_host > 1
+    behaviours = [stop.server.behaviour for stop in run.world.stops]
+    stopped_wrong_node = (
+        any(behaviour.stop.stops_nodes != OWN_NODE for behaviour in behaviours)
+        and run.schedule.nodes_on_first_host > 1
     )
-    is_useless = any(nature.logged_error or not nature.stop.is_effective for nature in natures)
-    kinds, job = {fault.kind for fault in story.schedule.faults}, story.schedule.post_stop
-    is_cut_off = bool(job and (job.on_host or job.reboots)) and not kinds.isdisjoint(CUTS_OFF)
-    could_not_run = is_cut_off or FaultKind.THREADS_EXHAUSTED in kinds
-    return bool(story.world.task_failures) or is_wrong or is_useless or could_not_run
+    failed_permanently = any(
+        behaviour.logged_error or not behaviour.stop.is_effective for behaviour in behaviours
+    )
+    fault_kinds = {fault.kind for fault in run.schedule.faults}
+    task = run.schedule.post_stop
+    task_lost_ssh = bool(task and (task.on_host or task.reboots)) and not fault_kinds.isdisjoint(
+        SSH_FAULTS
+    )
+    could_not_run = task_lost_ssh or FaultKind.THREADS_EXHAUSTED in fault_kinds
+    return (
+        bool(run.world.task_failures) or stopped_wrong_node or failed_permanently or could_not_run
+    )
 
 
-def somebody_else_was_at_work(story: "SimulatedRun") -> bool:
+def had_outside_interference(run: "SimulatedRun") -> bool:
     """Return whether another run or process interfered with this run.
 
     Either another run took the lock, or a node died or was started externally during a run that has
     tasks or that lost its lock.
     """
-    kinds = {fault.kind for fault in story.schedule.faults}
-    world = story.world
-    others = any(
+    fault_kinds = {fault.kind for fault in run.schedule.faults}
+    world = run.world
+    node_died = any(
         server.last_disrupted_at and (len(server.jvms) > 1 or not server.alive)
         for server in world.servers
     )
-    guards = any(guard.is_acting for server in world.servers for guard in world.guards_of(server))
-    others = others or any(server.was_started_externally for server in world.servers)
-    is_at_stake = world.tasks.any or world.lock.lost_between is not None
-    return FaultKind.LOCK_STOLEN in kinds or ((others or guards) and is_at_stake)
+    guard_acted = any(
+        guard.is_acting for server in world.servers for guard in world.guards_of(server)
+    )
+    started_externally = any(server.was_started_externally for server in world.servers)
+    was_disturbed = node_died or guard_acted or started_externally
+    has_tasks_or_lost_lock = world.tasks.any or world.lock.lost_between is not None
+    return FaultKind.LOCK_STOLEN in fault_kinds or (was_disturbed and has_tasks_or_lost_lock)
 
 
-def the_time_limit_was_used_up(story: "SimulatedRun") -> bool:
+def reached_time_limit(run: "SimulatedRun") -> bool:
     """Return whether delays since the last batch was stopped account for the time limit.
 
     A delay is any time in which the cluster was unhealthy or unobservable, or a command was
     running. A failed check may also use up all the time since the previous check.
     """
-    world, schedule = story.world, story.schedule
-    last = [sent for sent in world.stops if sent.batch == world.stops[-1].batch]
-    since = last[0].at if last else world.began
-    lost_s = world.unhealthy_s(since, story.result.at)
-    lost_s += sum(fault.duration_s for fault in schedule.faults if fault.kind in BLIND)
-    for sent in last:  # a node in a slow shutdown still looks healthy
-        lost_s += (
-            min((sent.jvm and sent.jvm.exited_at) or story.result.at, story.result.at) - sent.at
-        )
-    for sent in (*last, *(start for start in world.starts if start.at >= since)):
-        lost_s += max(
-            sent.runs_until, sent.may_kill_until, sent.at + sent.server.behaviour.stop.duration_s
-        )
-        lost_s -= sent.at
+    world = run.world
+    schedule = run.schedule
+    last_batch_stops = [stop for stop in world.stops if stop.batch == world.stops[-1].batch]
+    since = last_batch_stops[0].at if last_batch_stops else world.began
+    delay_s = world.unhealthy_s(since, run.result.at)
+    delay_s += sum(
+        fault.duration_s for fault in schedule.faults if fault.kind in OBSERVATION_FAULTS
+    )
+    for stop in last_batch_stops:  # a node in a slow shutdown still looks healthy
+        shutdown_ended_at = run.result.at
+        if stop.jvm is not None and stop.jvm.exited_at is not None:
+            shutdown_ended_at = min(stop.jvm.exited_at, run.result.at)
+        delay_s += shutdown_ended_at - stop.at
+    starts = [start for start in world.starts if start.at >= since]
+    for command in (*last_batch_stops, *starts):
+        stop_returns_at = command.at + command.server.behaviour.stop.duration_s
+        finished_at = max(command.runs_until, command.may_kill_until, stop_returns_at)
+        delay_s += finished_at - command.at
     # A fenced broker has to catch up again.
     if any(fault.kind is FaultKind.FENCED for fault in schedule.faults):
-        lost_s += max(nature.catch_up_s for nature in schedule.brokers)
-    lost_s += max((nature.metrics_cache_s or 0.0) for nature in schedule.brokers)
-    checks = [ended - began for began, ended in world.checks if began >= since]
-    return (
-        lost_s + 2 * (schedule.check_interval_s + max(checks, default=0.0))
-        >= schedule.unhealthy_time_limit_s
-    )
+        delay_s += max(behaviour.catch_up_s for behaviour in schedule.brokers)
+    delay_s += max((behaviour.metrics_cache_s or 0.0) for behaviour in schedule.brokers)
+    check_durations_s = [ended - began for began, ended in world.checks if began >= since]
+    check_cycle_s = schedule.check_interval_s + max(check_durations_s, default=0.0)
+    return delay_s + 2 * check_cycle_s >= schedule.unhealthy_time_limit_s
 
 
 ALLOWED_FAILURES: dict[str, Callable[["SimulatedRun"], bool]] = {
-    excuse.__name__: excuse
-    for excuse in (
-        was_told_to_end,
-        a_task_or_a_command_failed,
-        somebody_else_was_at_work,
-        the_time_limit_was_used_up,
+    reason.__name__: reason
+    for reason in (
+        was_asked_to_stop,
+        task_or_command_failed,
+        had_outside_interference,
+        reached_time_limit,
     )
 }

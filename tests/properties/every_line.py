@@ -23,7 +23,7 @@ from tests.simulation.schedule import Schedule
 from tests.simulation.world import World
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
-LOOP = frozenset(
+MAIN_LOOP_FILES = frozenset(
     str(PACKAGE / name)
     for name in (
         "main.py",
@@ -40,81 +40,85 @@ LOOP = frozenset(
         "roll/outcome.py",
     )
 )
-TRIES = 5
-SAMPLE = 40  # the number of lines to try per schedule
+MAX_ATTEMPTS = 5
+SAMPLE_SIZE = 40  # the number of lines to try per schedule
 
 
-class Lines:
+class SignalInjector:
     """A trace function that records the executed lines, and sends SIGTERM before one of them."""
 
-    def __init__(self, world: World, number: int) -> None:
+    def __init__(self, world: World, position: int) -> None:
         self._world = world
-        self._number = number
-        self.run: list[tuple[str, int]] = []
+        self._position = position
+        self.executed_lines: list[tuple[str, int]] = []
 
     def __call__(self, frame: FrameType, event: str, _arg: object) -> Any:
-        if frame.f_code.co_filename not in LOOP:
+        if frame.f_code.co_filename not in MAIN_LOOP_FILES:
             return None
         if event == "line":
-            self.run.append((frame.f_code.co_filename, frame.f_lineno))
-            if len(self.run) == self._number:
+            self.executed_lines.append((frame.f_code.co_filename, frame.f_lineno))
+            if len(self.executed_lines) == self._position:
                 sys.settrace(None)  # later lines need not be counted
                 self._world.signals.handle(signal.SIGTERM)
         return self
 
 
 @contextmanager
-def traced(lines: Lines) -> Iterator[None]:
-    before = sys.gettrace()
-    sys.settrace(lines)
+def traced(tracer: SignalInjector) -> Iterator[None]:
+    previous_tracer = sys.gettrace()
+    sys.settrace(tracer)
     try:
         yield
     finally:
-        sys.settrace(before)
+        sys.settrace(previous_tracer)
 
 
-def run(schedule: Schedule, number: int) -> tuple[World, RunResult | None, Lines]:
-    """Run the schedule with a signal before executed line ``number``, counting from 1.
+def run_with_signal(
+    schedule: Schedule, position: int
+) -> tuple[World, RunResult | None, SignalInjector]:
+    """Run the schedule with a signal before executed line ``position``, counting from 1.
 
     The returned `RunResult` is None if `Interrupted` propagated out of the loop.
     """
     world = World(schedule)
-    lines = Lines(world, number)
+    tracer = SignalInjector(world, position)
     try:
-        with traced(lines):
-            end = world.run()
+        with traced(tracer):
+            result = world.run()
     except Interrupted:
-        end = None
-    return world, end, lines
+        result = None
+    return world, result, tracer
 
 
-def chosen(lines: Sequence[tuple[str, int]]) -> list[int]:
+def choose_positions(lines: Sequence[tuple[str, int]]) -> list[int]:
     """Return the positions in ``lines``, counting from 1, at which to send a signal."""
     if os.environ.get("KRR_EXAMPLES"):
         return list(range(1, len(lines) + 1))
-    last = {line: number for number, line in enumerate(lines, 1)}
-    first = {line: number for number, line in reversed(list(enumerate(lines, 1)))}
-    numbers = sorted({*first.values(), *last.values()})
-    return sorted(random.Random(1).sample(numbers, min(SAMPLE, len(numbers))))
+    last_positions = {line: position for position, line in enumerate(lines, 1)}
+    first_positions = {line: position for position, line in reversed(list(enumerate(lines, 1)))}
+    positions = sorted({*first_positions.values(), *last_positions.values()})
+    return sorted(random.Random(1).sample(positions, min(SAMPLE_SIZE, len(positions))))
 
 
-def signals(schedule: Schedule) -> Iterator[tuple[int, World, RunResult | None]]:
+def runs_with_signal_at_each_line(
+    schedule: Schedule,
+) -> Iterator[tuple[int, World, RunResult | None]]:
     """Run the schedule once for each chosen line, and yield the results."""
-    _, _, lines = run(schedule, 0)
-    assert len(lines.run) > len(LOOP), "no line of the loop was seen"
-    for number in chosen(lines.run):
-        yield number, *undisturbed(schedule, number)
+    _, _, tracer = run_with_signal(schedule, position=0)  # position 0 sends no signal
+    assert len(tracer.executed_lines) > len(MAIN_LOOP_FILES), "no line of the main loop was traced"
+    for position in choose_positions(tracer.executed_lines):
+        yield position, *run_with_retries(schedule, position)
 
 
-def undisturbed(schedule: Schedule, number: int) -> tuple[World, RunResult | None]:
-    """Call `run`, and retry if load on this machine delayed the run.
+def run_with_retries(schedule: Schedule, position: int) -> tuple[World, RunResult | None]:
+    """Call `run_with_signal`, and retry if load on this machine delayed the run.
 
     The final check of an interrupted run times out after 1 s of real time, regardless of the
     simulated clock.
     """
-    for _ in range(TRIES):
-        began = time.monotonic()
-        world, end, _ = run(schedule, number)
-        if time.monotonic() - began < INTERRUPTED_FINAL_CHECK_S:
+    for _ in range(MAX_ATTEMPTS):
+        began_at = time.monotonic()
+        world, result, _ = run_with_signal(schedule, position)
+        if time.monotonic() - began_at < INTERRUPTED_FINAL_CHECK_S:
             break
-    return world, end
+    return world, result

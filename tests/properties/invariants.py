@@ -1,8 +1,8 @@
-"""The tool's specification: the invariants ("promises") that must hold in every run.
+"""The tool's specification: the invariants that must hold in every run.
 
 A schedule describes a simulated cluster, the settings of a run, and which faults occur when. After
-the run, each promise compares what the tool did and reported with the true state of the cluster.
-Every top-level function that is annotated ``-> None`` is a promise. The others are helpers.
+the run, each invariant compares what the tool did and reported with the true state of the cluster.
+Every top-level function that is annotated ``-> None`` is an invariant. The others are helpers.
 
 These terms are used below, in addition to the glossary in docs/development/architecture.rst:
 
@@ -18,9 +18,9 @@ be down) and 128 + N (interrupted by signal N).
 import math
 import re
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from inspect import isfunction
-from itertools import pairwise
+from itertools import groupby, pairwise
 
 from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S
 from kafka_rolling_restart.model.progress import Record, State
@@ -32,36 +32,40 @@ from tests.simulation.clock import REQUEST_TIMEOUT_S
 from tests.simulation.kraft import MetadataSnapshot
 from tests.simulation.nodes import FETCH_S, Node
 from tests.simulation.records import SentCommand
-from tests.simulation.schedule import KRAFT, OTHER_NODE, Fault, FaultKind, Schedule
+from tests.simulation.schedule import KRAFT, OTHER_NODE, FaultKind, Schedule
 from tests.simulation.servers import Server, SimulatedJvm
 from tests.simulation.world import MAX_HIDDEN_LAG_S, VOTERS, World
 
 # Rounding and clock drift can hide this much staleness in a metrics proxy's response.
-TOLERANCE_S = 3.0
+HIDDEN_STALENESS_S = 3.0
 # The maximum age of the quorum state that a stop relies on. A dead voter still appears caught up
 # for 3 s, and the tool reads the quorum state right before the stop.
-QUORUM_NEWS_S = 5.0
+MAX_QUORUM_AGE_S = 5.0
 # The maximum time from the last ping of the brokers to a stop. The pings take at most 2 s. After
 # them, the tool reads the quorum state twice and confirms the lock, whose coordinator may have
 # moved.
-HEARD_S = 4.0
+MAX_PING_AGE_S = 4.0
 # The maximum time from the last partition placement request to a stop. The request's timeout is
 # 8 s.
-PLACED_S = HEARD_S + 8.0
+MAX_PLACEMENT_AGE_S = MAX_PING_AGE_S + 8.0
 INSTANT_S = 0.001  # an event at the same time as a stop may be ordered just after the stop
-GOODBYE_S = 5.0  # the time to check the remaining nodes and release the lock before the tool exits
-GUARD_LOOKS_S = 100.0  # how long the guard monitors a new process
+TOOL_SHUTDOWN_S = (
+    5.0  # the time to check the remaining nodes and release the lock before the tool exits
+)
+GUARD_WATCH_S = 100.0  # how long the guard monitors a new process
 # An old process must exit this soon after the run for the guard to have the broker back within 5
 # min of the end of the run.
-GONE_WITHIN_S = 120.0
-SEEN_GONE_S = 45.0  # the time to detect that a process has exited, if every request times out
+MAX_EXIT_DELAY_S = 120.0
+EXIT_DETECTION_S = 45.0  # the time to detect that a process has exited, if every request times out
 # If the operator holds the run this shortly before a stop, the hold may apply only to the next
 # stop.
-HELD_TOO_LATE_S = 1.0
+HOLD_LATENCY_S = 1.0
 # A pause of the tool may age what a stop relies on by this much. After a longer one, the tool has
 # to repeat its checks.
 MAX_PAUSE_BEFORE_STOP_S = 15.0
-OVER_S = 260.0  # the longest delay between two starts (240 s), plus the checks between them
+MAX_START_GAP_S = (
+    260.0  # the longest delay between two starts (240 s), plus the checks between them
+)
 
 
 class SimulatedRun:
@@ -73,164 +77,185 @@ class SimulatedRun:
         self.result = self.world.run()
 
     @property
-    def second_signal(self) -> float | None:
+    def second_signal_at(self) -> float | None:
         """When the tool received a second signal, or None.
 
         A signal within 1 s of the previous one is treated as the same key press. SIGHUP is not
         counted, because it only means that the terminal was closed.
         """
-        others = [at for at, number in self.world.signalled if number != signal.SIGHUP]
-        return next((at for before, at in pairwise(others) if at - before >= SILENCE_S), None)
+        times = [at for at, number in self.world.signalled if number != signal.SIGHUP]
+        for previous_at, signalled_at in pairwise(times):
+            if signalled_at - previous_at >= SILENCE_S:
+                return signalled_at
+        return None
 
     @property
     def was_terminated(self) -> bool:
         """Whether the run was terminated, so that the tool could not finish its restarts."""
-        return self.result.exit_code is None or self.second_signal is not None
+        return self.result.exit_code is None or self.second_signal_at is not None
 
     @property
     def max_staleness_s(self) -> float:
         """How stale (s) metrics or metadata can be without the tool being able to detect it."""
-        caches = [
-            nature.metrics_cache_s
-            for nature in self.schedule.brokers
-            if nature.metrics_cache_s is not None
+        cache_times_s = [
+            behaviour.metrics_cache_s
+            for behaviour in self.schedule.brokers
+            if behaviour.metrics_cache_s is not None
         ]
-        lies = any(fault.kind is FaultKind.PROXY_STALE for fault in self.schedule.faults)
-        old = max(caches, default=0.0) + TOLERANCE_S if caches or lies else 0.0
-        if any(fault.kind is FaultKind.HIDDEN_STALE_METADATA for fault in self.schedule.faults):
-            old = max(old, MAX_HIDDEN_LAG_S)
-        return old
+        fault_kinds = {fault.kind for fault in self.schedule.faults}
+        staleness_s = 0.0
+        if cache_times_s or FaultKind.PROXY_STALE in fault_kinds:
+            staleness_s = max(cache_times_s, default=0.0) + HIDDEN_STALENESS_S
+        if FaultKind.HIDDEN_STALE_METADATA in fault_kinds:
+            staleness_s = max(staleness_s, MAX_HIDDEN_LAG_S)
+        return staleness_s
 
     @property
-    def delay(self) -> float:
+    def quorum_detection_s(self) -> float:
         """The longest time (s) that the quorum leader takes to notice a lost follower."""
         return CAUGHT_UP_S if self.world.is_kraft else 0.0
 
-    def is_ours(self, life: SimulatedJvm) -> bool:
+    def was_launched_after_stop(self, jvm: SimulatedJvm) -> bool:
         """Return whether a JVM was launched after the tool had sent a stop to its broker."""
         return any(
-            sent.at <= life.started_at and life in sent.server.jvms for sent in self.world.stops
+            stop.at <= jvm.started_at and jvm in stop.server.jvms for stop in self.world.stops
         )
 
-    def jvms_since(self, sent: SentCommand) -> list[SimulatedJvm]:
-        return [life for life in sent.server.jvms if life.started_at >= sent.at]
+    def jvms_since(self, stop: SentCommand) -> list[SimulatedJvm]:
+        return [jvm for jvm in stop.server.jvms if jvm.started_at >= stop.at]
 
-    def came_back(self, sent: SentCommand) -> bool:
+    def came_back(self, stop: SentCommand) -> bool:
         """Return whether the stop had no effect, or the broker registered with a new JVM.
 
         A JVM that one of the tool's commands killed is not counted.
         """
-        life = sent.jvm
-        stayed = life is not None and not life.is_stop_requested
-        since = self.jvms_since(sent)
-        return stayed or any(
-            life.registered_at is not None and not life.killed_by_tool for life in since
+        return had_no_effect(stop) or any(
+            jvm.registered_at is not None and not jvm.killed_by_tool
+            for jvm in self.jvms_since(stop)
         )
 
-    def start_attempts(self, sent: SentCommand) -> list[SentCommand]:
+    def start_attempts(self, stop: SentCommand) -> list[SentCommand]:
         """Return the starts that reached a stopped broker's host after its old process exited."""
         return [
             start
             for start in self.world.starts
-            if start.server is sent.server and start.at >= sent.at and not _is(start.jvm, sent.jvm)
+            if start.server is stop.server
+            and start.at >= stop.at
+            and not is_same_jvm(start.jvm, stop.jvm)
         ]
 
 
-def _is(one: SimulatedJvm | None, other: SimulatedJvm | None) -> bool:
-    return one is not None and one is other
+def is_same_jvm(first: SimulatedJvm | None, second: SimulatedJvm | None) -> bool:
+    return first is not None and first is second
 
 
-def whole_in_its_checks(story: SimulatedRun, checks: tuple[tuple[float, float], ...]) -> bool:
+def had_no_effect(stop: SentCommand) -> bool:
+    """Return whether the process that was running at a stop was never asked to shut down."""
+    return stop.jvm is not None and not stop.jvm.is_stop_requested
+
+
+def was_healthy_during_streak(run: SimulatedRun, checks: tuple[tuple[float, float], ...]) -> bool:
     """Return whether the cluster was healthy at some point in each check of the last streak.
 
     Each check is extended backwards by the staleness that the tool cannot detect.
     """
-    last = checks[-story.schedule.check_count :]
-    return len(last) == story.schedule.check_count and all(
-        story.world.was_healthy(begin - story.max_staleness_s - story.delay, end)
-        for begin, end in last
+    streak = checks[-run.schedule.check_count :]
+    if len(streak) != run.schedule.check_count:
+        return False
+    return all(
+        run.world.was_healthy(began_at - run.max_staleness_s - run.quorum_detection_s, ended_at)
+        for began_at, ended_at in streak
     )
 
 
-# General promises
+# General invariants
 
 
-def batches(story: SimulatedRun) -> list[SentCommand]:
+def first_stops_of_batches(run: SimulatedRun) -> list[SentCommand]:
     """Return the first stop of each batch."""
-    stops = story.world.stops
-    return [
-        one
-        for number, one in enumerate(stops)
-        if not number or stops[number - 1].batch != one.batch
-    ]
+    return [next(stops) for _, stops in groupby(run.world.stops, key=lambda stop: stop.batch)]
 
 
-def stops_only_what_was_whole(story: SimulatedRun) -> None:
+def count_checks_since(checks: Iterable[tuple[float, float]], moment: float) -> int:
+    return len([began_at for began_at, _ in checks if began_at >= moment])
+
+
+def stops_only_when_healthy(run: SimulatedRun) -> None:
     """Before a stop, the cluster was really healthy in each of the last --check-count checks."""
-    for sent in story.world.stops:
-        assert whole_in_its_checks(story, sent.checks), (
-            f"broker {sent.server.id} was stopped at {sent.at}"
+    for stop in run.world.stops:
+        assert was_healthy_during_streak(run, stop.checks), (
+            f"broker {stop.server.id} was stopped at {stop.at}"
         )
 
 
-def checks_after_each_restart(story: SimulatedRun) -> None:
+def checks_health_between_batches(run: SimulatedRun) -> None:
     """At least --check-count health checks begin between the first stops of two batches."""
-    for before, sent in zip(batches(story), batches(story)[1:], strict=False):
-        assert sum(begin >= before.at for begin, _ in sent.checks) >= story.schedule.check_count
+    for previous_stop, stop in pairwise(first_stops_of_batches(run)):
+        assert count_checks_since(stop.checks, previous_stop.at) >= run.schedule.check_count
 
 
-def counts_no_answer_twice(story: SimulatedRun) -> None:
+def counts_only_fresh_responses(run: SimulatedRun) -> None:
     """Each batch is preceded by at least --check-count new, uncached responses from every node."""
-    for sent in story.world.stops:
-        assert sent.fresh_responses >= story.schedule.check_count
+    for stop in run.world.stops:
+        assert stop.fresh_responses >= run.schedule.check_count
 
 
-def stops_only_on_recent_news(story: SimulatedRun) -> None:
+def stops_only_after_recent_checks(run: SimulatedRun) -> None:
     """At each stop, the last health check and the last confirmation of the lock are recent."""
     # Allow one timeout each for the lock, the broker that is about to be stopped, and its host.
     # With KRaft, each check sends more requests to the cluster.
-    questions = (6 if story.world.is_kraft else 3) * REQUEST_TIMEOUT_S + slowness(story.schedule)
-    if story.schedule.isr_grace_s:  # the metrics may be read once more
-        questions += longest_answer(story.schedule)
-    for sent in story.world.stops:
-        assert sent.at - sent.checks[-1][1] <= questions + pause_before_stop(story.schedule)
-        assert sent.at - sent.lock_confirmed_at <= questions
+    request_count = 6 if run.world.is_kraft else 3
+    max_age_s = request_count * REQUEST_TIMEOUT_S + load_allowance_s(run.schedule)
+    if run.schedule.isr_grace_s:  # the metrics may be read once more
+        max_age_s += slowest_response_s(run.schedule)
+    for stop in run.world.stops:
+        _, last_check_ended_at = stop.checks[-1]
+        assert stop.at - last_check_ended_at <= max_age_s + suspension_allowance_s(run.schedule)
+        assert stop.at - stop.lock_confirmed_at <= max_age_s
 
 
-def stops_nothing_where_its_lock_was_lost_and_somebody_restarted_a_broker(
-    story: SimulatedRun,
+def stops_nothing_after_external_restart_while_lock_was_lost(
+    run: SimulatedRun,
 ) -> None:
     """No stop is sent if another user restarted a node while the run had lost its lock.
 
     This does not apply if metrics or metadata can be undetectably stale.
     """
-    for sent in story.world.stops:
-        begin, end = sent.lock_lost_between or (0.0, 0.0)
+    for stop in run.world.stops:
+        lost_at, regained_at = stop.lock_lost_between or (0.0, 0.0)
         # If only the hosts identify processes, the tool cannot see those of nodes outside the plan.
-        seen = story.world.planned if story.world.hosts_identify_process else story.world.servers
-        lives = [life for server in seen for life in server.jvms if begin < life.started_at < end]
-        assert story.max_staleness_s or all(story.is_ours(life) for life in lives)
+        visible_servers = (
+            run.world.planned if run.world.hosts_identify_process else run.world.servers
+        )
+        new_jvms = [
+            jvm
+            for server in visible_servers
+            for jvm in server.jvms
+            if lost_at < jvm.started_at < regained_at
+        ]
+        assert run.max_staleness_s or all(run.was_launched_after_stop(jvm) for jvm in new_jvms)
 
 
-def stops_nothing_after_a_signal(story: SimulatedRun) -> None:
+def begins_no_batch_after_a_signal(run: SimulatedRun) -> None:
     """No batch begins after a signal."""
-    assert not any(sent.signalled for sent in batches(story))
+    assert not any(stop.signalled for stop in first_stops_of_batches(run))
 
 
-def obeys_a_second_signal_at_once(story: SimulatedRun) -> None:
+def exits_promptly_after_a_second_signal(run: SimulatedRun) -> None:
     """After a second signal, the tool exits within the time that its final requests need."""
-    if story.result.exit_code is None or story.second_signal is None:
+    if run.result.exit_code is None or run.second_signal_at is None:
         return
     # Writing the recovery marker and releasing the lock take several more requests, which matters
     # on a slow link.
-    limit = REQUEST_TIMEOUT_S + 3 * max(nature.response_time_s for nature in story.schedule.brokers)
+    response_time_s = max(behaviour.response_time_s for behaviour in run.schedule.brokers)
+    limit_s = REQUEST_TIMEOUT_S + 3 * response_time_s
     # Without threads, the final check reads the nodes sequentially.
-    if story.world.threads_exhausted_until > story.second_signal:
-        limit = len(story.world.servers) * (REQUEST_TIMEOUT_S + longest_answer(story.schedule))
-    assert story.result.at - story.second_signal <= limit + pauses(story.schedule)
+    if run.world.threads_exhausted_until > run.second_signal_at:
+        limit_s = len(run.world.servers) * (REQUEST_TIMEOUT_S + slowest_response_s(run.schedule))
+    assert run.result.at - run.second_signal_at <= limit_s + total_suspension_s(run.schedule)
 
 
-def leaves_no_broker_down(story: SimulatedRun) -> None:
+def leaves_no_broker_down(run: SimulatedRun) -> None:
     """Every stopped broker comes back, or the tool keeps trying for the full time limit.
 
     Before giving up, the tool must have sent a start, or recently have had a reason not to send
@@ -242,343 +267,356 @@ def leaves_no_broker_down(story: SimulatedRun) -> None:
     - The broker has a permanent startup error, which the tool reported.
     - The guard ran a start command that kills the broker.
     """
-    for sent in story.world.stops:
-        if (
-            sent.server.id in story.result.eventually_up
-            or story.came_back(sent)
-            or story.was_terminated
-        ):
+    for stop in run.world.stops:
+        if stop.server.id in run.result.eventually_up or run.came_back(stop) or run.was_terminated:
             continue
-        if acts_after_the_end(story, sent):
-            assert story.result.exit_code == 5 or has_returned(story, sent), (
-                f"broker {sent.server.id} goes down later"
+        if takes_effect_after_run(run, stop):
+            assert run.result.exit_code == 5 or returned_within_time_limit(run, stop), (
+                f"broker {stop.server.id} goes down later"
             )
             continue
-        if ended_for_a_cause(story, sent) or ended_by_start_of_guard(story, sent):
+        if has_reported_startup_error(run, stop) or was_killed_by_guard_start(run, stop):
             continue
-        over = story.result.at - sent.at >= story.schedule.unhealthy_time_limit_s
-        recently = story.result.at - story.world.start_exempt_at[
-            sent.server.id - 1
-        ] <= OVER_S + pauses(story.schedule)
-        assert over and (story.start_attempts(sent) or recently), (
-            f"broker {sent.server.id} was left down"
-        )
+
+        failure = f"broker {stop.server.id} was left down"
+        assert run.result.at - stop.at >= run.schedule.unhealthy_time_limit_s, failure
+        exempt_at = run.world.start_exempt_at[stop.server.id - 1]
+        max_gap_s = MAX_START_GAP_S + total_suspension_s(run.schedule)
+        had_reason_not_to_start = run.result.at - exempt_at <= max_gap_s
+        assert run.start_attempts(stop) or had_reason_not_to_start, failure
 
 
-def leaves_no_neighbour_down_or_names_it(story: SimulatedRun) -> None:
+def starts_or_reports_nodes_stopped_by_accident(run: SimulatedRun) -> None:
     """Any other node that a stop command took down is eventually up, or is reported.
 
     To report the node, the tool exits with code 5 and lists it in the final message. Terminated
     runs and nodes whose new JVMs crash are exempt, as are the two cases below.
     """
-    ending = story.world.ending
+    message = run.world.ending.message
     # The tool cannot know that a start will kill its broker after the wait for that start is over.
-    too_long = [start.server for start in story.world.starts if start not in what_may_act(story)]
-    for server in story.world.also_stopped:
-        is_up = (
-            server.id in story.result.eventually_up
-            or server.behaviour.crashes_after_s
-            or server in too_long
-        )
+    killed_after_wait = [
+        start.server for start in run.world.starts if start not in commands_to_wait_for(run)
+    ]
+    for server in run.world.also_stopped:
+        if run.was_terminated or server.behaviour.crashes_after_s or server in killed_after_wait:
+            continue
         # On Java 8 a controlled shutdown cannot be detected, so the node may exit after the run.
-        is_up = is_up or not server.behaviour.names_threads
-        is_named = f" {server.id} (n" in ending.message
-        assert is_up or story.was_terminated or (story.result.exit_code == 5 and is_named), (
-            f"broker {server.id}"
-        )
+        if not server.behaviour.is_shutdown_detectable:
+            continue
+        is_reported = run.result.exit_code == 5 and f" {server.id} (n" in message
+        assert server.id in run.result.eventually_up or is_reported, f"broker {server.id}"
 
 
-def leaves_no_broker_down_though_it_was_killed(story: SimulatedRun) -> None:
+def guards_start_stopped_nodes_after_termination(run: SimulatedRun) -> None:
     """If the run is terminated, even during a task, the guards start the nodes that it stopped.
 
     This requires an armed guard, an available registry, a broker that can start, and an old process
-    that exits within `GONE_WITHIN_S` of the end of the run. It does not cover a new process that
+    that exits within `MAX_EXIT_DELAY_S` of the end of the run. It does not cover a new process that
     stays frozen, or that dies when the guard no longer monitors it.
     """
-    if not story.was_terminated:
+    if not run.was_terminated or run.world.is_registry_down:
         return
-    for sent in story.world.stops:
-        server, old = sent.server, sent.jvm
-        is_guarded = any(one.was_watching for one in story.world.guards_of(server))
-        can_start = not server.behaviour.start_attempts and not server.behaviour.crashes_after_s
-        went_late = (
-            old is not None and (old.exited_at or math.inf) > story.result.at + GONE_WITHIN_S
-        )
-        # The broker may have come back and died. The guard monitors it for a limited time only.
-        now = server.jvm
-        lived_s = (now.exited_at or 0.0) - now.started_at
-        # The run also disarms the guard once it has seen the broker come back.
-        was_back = now.registered_at is not None and (now.exited_at or math.inf) < story.result.at
-        is_new = now is not old and not now.killed_by_tool
-        died_later = is_new and (lived_s > GUARD_LOOKS_S or was_back)
-        is_frozen = now.frozen_until > story.result.at + GONE_WITHIN_S  # frozen for minutes
-        if died_later or went_late or is_frozen or story.world.is_registry_down:
+    deadline = run.result.at + MAX_EXIT_DELAY_S
+    for stop in run.world.stops:
+        is_guarded = any(guard.was_watching for guard in run.world.guards_of(stop.server))
+        if not is_guarded or not starts_reliably(stop.server):
             continue
-        if is_guarded and can_start:
-            assert server.id in story.result.eventually_up, f"broker {server.id} was left down"
-            for other in story.world.also_stopped:
-                is_up = (
-                    other.id in story.result.eventually_up
-                    or other.behaviour.start_attempts
-                    or other.behaviour.crashes_after_s
-                )
-                assert is_up, f"broker {other.id} was left down"
+        exited_late = stop.jvm is not None and (stop.jvm.exited_at or math.inf) > deadline
+        stays_frozen = stop.server.jvm.frozen_until > deadline
+        if exited_late or stays_frozen or died_after_guard_finished(run, stop):
+            continue
+
+        for server in (stop.server, *run.world.also_stopped):
+            if starts_reliably(server):
+                assert server.id in run.result.eventually_up, f"broker {server.id} was left down"
 
 
-def ended_for_a_cause(story: SimulatedRun, sent: SentCommand) -> bool:
+def starts_reliably(server: Server) -> bool:
+    return not server.behaviour.start_attempts and not server.behaviour.crashes_after_s
+
+
+def died_after_guard_finished(run: SimulatedRun, stop: SentCommand) -> bool:
+    """Return whether a stopped broker came back, and died when no guard monitored it any more.
+
+    The guard monitors a new process for a limited time. The run also disarms the guard once it has
+    seen the broker come back.
+    """
+    jvm = stop.server.jvm
+    if jvm is stop.jvm or jvm.killed_by_tool or jvm.exited_at is None:
+        return False
+    outlived_guard = jvm.exited_at - jvm.started_at > GUARD_WATCH_S
+    was_back_during_run = jvm.registered_at is not None and jvm.exited_at < run.result.at
+    return outlived_guard or was_back_during_run
+
+
+def has_reported_startup_error(run: SimulatedRun, stop: SentCommand) -> bool:
     """Return whether a permanent error crashed two or more new JVMs, and the tool reported it."""
-    ended = [life for life in story.jvms_since(sent) if not life.alive]
-    is_told = story.world.ending.code == "broker-cannot-start"
-    return is_told and bool(sent.server.behaviour.logged_error) and len(ended) >= 2
+    crashed_jvms = [jvm for jvm in run.jvms_since(stop) if not jvm.alive]
+    is_reported = run.world.ending.code == "broker-cannot-start"
+    return is_reported and bool(stop.server.behaviour.logged_error) and len(crashed_jvms) >= 2
 
 
-def ended_by_start_of_guard(story: SimulatedRun, sent: SentCommand) -> bool:
+def was_killed_by_guard_start(run: SimulatedRun, stop: SentCommand) -> bool:
     """Return whether the guard ran a start command that later kills the broker.
 
     The kill can come long after the broker is back. The tool waits only for its own commands to
     finish, not for the guard's.
     """
-    acted = any(one.is_acting for one in story.world.guards_of(sent.server))
-    return acted and any(deed.kills_after_s for deed in sent.server.behaviour.start_attempts)
-
-
-def acts_after_the_end(story: SimulatedRun, sent: SentCommand) -> bool:
-    """Return whether a stop command took effect, or could still kill a process, after the run."""
-    deed = sent.server.behaviour.stop
-    return (
-        sent.at + max(deed.effect_after_s if deed.is_effective else 0.0, deed.may_kill_for_s)
-        >= story.result.at
+    guard_has_acted = any(guard.is_acting for guard in run.world.guards_of(stop.server))
+    return guard_has_acted and any(
+        command.kills_after_s for command in stop.server.behaviour.start_attempts
     )
 
 
-def has_returned(story: SimulatedRun, sent: SentCommand) -> bool:
-    return sent.server.behaviour.stop.duration_s < story.schedule.unhealthy_time_limit_s
+def takes_effect_after_run(run: SimulatedRun, stop: SentCommand) -> bool:
+    """Return whether a stop command took effect, or could still kill a process, after the run."""
+    command = stop.server.behaviour.stop
+    effect_after_s = command.effect_after_s if command.is_effective else 0.0
+    return stop.at + max(effect_after_s, command.may_kill_for_s) >= run.result.at
 
 
-def what_may_act(story: SimulatedRun) -> list[SentCommand]:
+def returned_within_time_limit(run: SimulatedRun, stop: SentCommand) -> bool:
+    return stop.server.behaviour.stop.duration_s < run.schedule.unhealthy_time_limit_s
+
+
+def commands_to_wait_for(run: SimulatedRun) -> list[SentCommand]:
     """Return the commands whose delayed effects the tool must allow for.
 
     These are all stops and starts, except starts that act later than the tool waits for a start.
     """
-    longest_start = max(120.0, story.schedule.unhealthy_time_limit_s)
+    start_timeout_s = max(120.0, run.schedule.unhealthy_time_limit_s)
     return [
-        *story.world.stops,
-        *(one for one in story.world.starts if one.may_kill_until - one.at <= longest_start),
+        *run.world.stops,
+        *(
+            start
+            for start in run.world.starts
+            if start.may_kill_until - start.at <= start_timeout_s
+        ),
     ]
 
 
-def stops_nothing_while_an_earlier_command_may_act(story: SimulatedRun) -> None:
+def stops_nothing_while_a_kill_is_pending(run: SimulatedRun) -> None:
     """No stop is sent while an earlier command can still kill a process.
 
     The other stops of the same batch are exempt.
     """
-    for sent in story.world.stops:
-        for before in what_may_act(story):
-            if before.at < sent.at and not is_of_batch(story, before, sent):
-                assert before.may_kill_until <= sent.at
+    for stop in run.world.stops:
+        for command in commands_to_wait_for(run):
+            if command.at < stop.at and not is_stop_in_same_batch(run, command, stop):
+                assert command.may_kill_until <= stop.at
 
 
-def is_of_batch(story: SimulatedRun, command: SentCommand, stop: SentCommand) -> bool:
-    return command.batch == stop.batch and command in story.world.stops
+def is_stop_in_same_batch(run: SimulatedRun, command: SentCommand, stop: SentCommand) -> bool:
+    return command.batch == stop.batch and command in run.world.stops
 
 
-def says_nothing_good_while_a_command_may_act(story: SimulatedRun) -> None:
+def exits_with_code_5_while_a_kill_is_pending(run: SimulatedRun) -> None:
     """The exit code is 5 if a command can still kill a process, unless the run was terminated."""
-    for sent in what_may_act(story):
+    for command in commands_to_wait_for(run):
         if (
-            sent.may_kill_until > story.result.at
-            and met_a_process(sent)
-            and not story.was_terminated
+            command.may_kill_until > run.result.at
+            and had_running_process_on_return(command)
+            and not run.was_terminated
         ):
-            assert story.result.exit_code == 5
+            assert run.result.exit_code == 5
 
 
-def met_a_process(sent: SentCommand) -> bool:
+def had_running_process_on_return(command: SentCommand) -> bool:
     """Return whether a process was running when the command returned.
 
     A command never kills a process that was launched after it returned.
     """
-    returned_at = sent.runs_until or sent.at + sent.server.behaviour.stop.duration_s
-    lives = [one for one in sent.server.jvms if one.started_at <= returned_at]
-    return any(one.exited_at is None or one.exited_at > returned_at for one in lives)
+    returned_at = command.runs_until or command.at + command.server.behaviour.stop.duration_s
+    return was_alive_at(command.server, returned_at)
 
 
-def sends_no_start_beside_one_that_runs(story: SimulatedRun) -> None:
+def sends_no_concurrent_starts(run: SimulatedRun) -> None:
     """A node gets no second start while its host can report that an earlier one is running."""
-    for number, start in enumerate(story.world.starts):
-        for before in story.world.starts[:number]:
-            is_same = before.server is start.server
-            assert not (is_same and before.is_visible_on_host) or before.runs_until <= start.at
+    for index, start in enumerate(run.world.starts):
+        for earlier_start in run.world.starts[:index]:
+            if earlier_start.server is start.server and earlier_start.is_visible_on_host:
+                assert earlier_start.runs_until <= start.at
 
 
-def runs_each_task_or_names_its_broker_as_left(story: SimulatedRun) -> None:
+def lists_unfinished_nodes_in_resume_command(run: SimulatedRun) -> None:
     """Each planned node was restarted and all its tasks ran, or the resume command lists it.
 
     This applies to the exit codes 0, 4 and 128 + N.
     """
-    world = story.world
-    if story.result.exit_code not in (0, 4) and (story.result.exit_code or 0) < 128:
+    world = run.world
+    if run.result.exit_code not in (0, 4) and (run.result.exit_code or 0) < 128:
         return
-    resume = [one for one in world.ending.commands if one.startswith("resume ")]
-    left = {broker_id for line in resume for broker_id in line.removeprefix("resume ").split(",")}
+    resume_commands = [
+        command for command in world.ending.commands if command.startswith("resume ")
+    ]
+    resume_ids = {
+        broker_id
+        for line in resume_commands
+        for broker_id in line.removeprefix("resume ").split(",")
+    }
     tasks = [*world.tasks.pre_stop, *world.tasks.post_stop, *world.tasks.post_start]
     for server in world.planned:
-        done = all((task.when, server.id) in world.tasks_done for task in tasks)
-        restarted = (
-            any(sent.server is server for sent in world.stops) or server.jvm is not server.jvms[0]
+        all_tasks_ran = all((task.when, server.id) in world.tasks_done for task in tasks)
+        was_restarted = (
+            any(stop.server is server for stop in world.stops) or server.jvm is not server.jvms[0]
         )
-        assert str(server.id) in left or (done and restarted), f"broker {server.id} is not named"
+        assert str(server.id) in resume_ids or (all_tasks_ran and was_restarted), (
+            f"broker {server.id} is missing from the resume command"
+        )
 
 
-def says_done_only_when_all_were_restarted_and_are_whole(story: SimulatedRun) -> None:
+def succeeds_only_if_all_restarted_and_healthy(run: SimulatedRun) -> None:
     """Exit code 0 means that every planned node has a new process and the cluster was healthy.
 
     The cluster was really healthy in each of the last --check-count checks, all of which began
     after the last stop.
     """
-    if story.result.exit_code == 0:
-        assert all(server.jvm is not server.jvms[0] for server in story.world.planned)
-        assert whole_in_its_checks(story, tuple(story.world.checks))
-        since = max((sent.at for sent in story.world.stops), default=0.0)
-        assert sum(begin >= since for begin, _ in story.world.checks) >= story.schedule.check_count
+    if run.result.exit_code == 0:
+        assert all(server.jvm is not server.jvms[0] for server in run.world.planned)
+        assert was_healthy_during_streak(run, tuple(run.world.checks))
+        last_stop_at = max((stop.at for stop in run.world.stops), default=0.0)
+        assert count_checks_since(run.world.checks, last_stop_at) >= run.schedule.check_count
 
 
-def says_refused_only_when_nothing_was_stopped(story: SimulatedRun) -> None:
+def refuses_only_if_nothing_was_stopped(run: SimulatedRun) -> None:
     """Exit code 3 means that no stop was sent."""
-    if story.result.exit_code == 3:
-        assert story.world.stops == []
+    if run.result.exit_code == 3:
+        assert run.world.stops == []
 
 
-def says_back_only_what_is_up(story: SimulatedRun) -> None:
+def reports_only_running_nodes_as_back(run: SimulatedRun) -> None:
     """The exit codes 4 and 128 + N mean that every node that the run stopped is up.
 
     `is_mistaken_for_up` lists the exceptions.
     """
-    if story.result.exit_code == 4 or (story.result.exit_code or 0) > 128:
-        down = [
-            sent.server
-            for sent in story.world.stops
-            if sent.server.id not in story.result.up_at_exit
+    if run.result.exit_code == 4 or (run.result.exit_code or 0) > 128:
+        down_servers = [
+            stop.server for stop in run.world.stops if stop.server.id not in run.result.up_at_exit
         ]
-        assert [server.id for server in down if not is_mistaken_for_up(story, server)] == []
+        assert [server.id for server in down_servers if not is_mistaken_for_up(run, server)] == []
 
 
-def is_mistaken_for_up(story: SimulatedRun, server: Server) -> bool:
+def is_mistaken_for_up(run: SimulatedRun, server: Server) -> bool:
     """Return whether a node is down in a way that the run's final check is known to miss.
 
     This includes a node whose JVM has just died and been relaunched by a supervisor.
     """
-    since_blow = story.result.at - server.last_disrupted_at
-    held_from, held_until = story.world.last_blocked_write
-    if held_until == story.result.at and held_from <= server.last_disrupted_at:
+    since_disruption_s = run.result.at - server.last_disrupted_at
+    blocked_from, blocked_until = run.world.last_blocked_write
+    if blocked_until == run.result.at and blocked_from <= server.last_disrupted_at:
         return True  # it failed after the final check, while a report write delayed the exit
-    went_at = max(server.last_disrupted_at, *(one.stop_requested_at or 0.0 for one in server.jvms))
-    if story.result.at - went_at <= longest_answer(story.schedule) + GOODBYE_S:
+    failed_at = max(
+        server.last_disrupted_at, *(jvm.stop_requested_at or 0.0 for jvm in server.jvms)
+    )
+    if run.result.at - failed_at <= slowest_response_s(run.schedule) + TOOL_SHUTDOWN_S:
         return True  # it may have failed after it was last checked
     # With KRaft, a dead broker's port shows the failure at once. A dead controller is only detected
     # through the quorum state.
     if isinstance(server, Node):
-        if server.id in story.result.stopping and not server.behaviour.names_threads:
+        if server.id in run.result.stopping and not server.behaviour.is_shutdown_detectable:
             return True  # its controlled shutdown cannot be detected
-        return not server.is_broker and since_blow <= CAUGHT_UP_S
-    still_registered = server.id in story.result.registered and since_blow <= story.world.session_s
-    if (
-        server.jvm.frozen_until >= story.result.at - REQUEST_TIMEOUT_S
-    ):  # the final check waited for it
-        still_registered = since_blow <= story.world.session_s + REQUEST_TIMEOUT_S
-    hidden_by_its_proxy = story.result.is_registry_down and story.max_staleness_s > 0
+        return not server.is_broker and since_disruption_s <= CAUGHT_UP_S
+    still_registered = (
+        server.id in run.result.registered and since_disruption_s <= run.world.session_s
+    )
+    if server.jvm.frozen_until >= run.result.at - REQUEST_TIMEOUT_S:
+        # The final check waited for the frozen broker until its request timed out.
+        still_registered = since_disruption_s <= run.world.session_s + REQUEST_TIMEOUT_S
+    hidden_by_its_proxy = run.result.is_registry_down and run.max_staleness_s > 0
     return still_registered or hidden_by_its_proxy
 
 
-def longest_answer(schedule: Schedule) -> float:
+def slowest_response_s(schedule: Schedule) -> float:
     """Return how long (s) it can take to check all nodes if every node responds."""
-    return max(max(one.response_time_s, one.process_search_s) for one in schedule.brokers)
+    return max(
+        max(behaviour.response_time_s, behaviour.process_search_s) for behaviour in schedule.brokers
+    )
 
 
-def names_the_broker_that_may_be_down(story: SimulatedRun) -> None:
+def lists_down_nodes_with_recovery_commands(run: SimulatedRun) -> None:
     """With exit code 5, the final message has a problem code, lists nodes, and gives commands.
 
     There is at least one command, and none is repeated. Each is the start command of a listed node,
-    or its status command in the cases below.
+    or its status command if the node `may_get_status_command`.
     """
-    if story.result.exit_code == 5:
-        ending = story.world.ending
-        named = [
-            one
-            for one in story.world.servers
-            if re.search(rf"(broker|controller) {one.id} \(n", ending.message)
-        ]
-        # A node that is still starting must not be started twice, so it gets the status command. It
-        # may die unnoticed after the tool gives up on it, while the final check reads the registry
-        # and then the metrics of the other nodes.
-        since = story.result.at - 2 * REQUEST_TIMEOUT_S - TOLERANCE_S - pauses(story.schedule)
-        # A slow node takes longer to check, which widens that window.
-        runs = {
-            one.id
-            for one in named
-            if was_alive_at(one, story.result.at)
-            or one.last_disrupted_at
-            >= since - 2 * one.behaviour.process_search_s - one.behaviour.response_time_s
-        }
-        # The tool attended to the other stopped nodes after it last checked this one.
-        if story.world.also_stopped:
-            runs |= {one.id for one in named}
-        # If a start has just failed, an earlier message already gives the start command.
-        above = [line for line in story.world.console.lines if "[start-failed]" in line]
-        runs |= {
-            one.id
-            for one in named
-            if any(f"start it: `{story.world.hosts[one.id - 1].start_by_hand}`" in a for a in above)
-        }
-        lines = {story.world.hosts[one.id - 1].start_by_hand for one in named}
-        lines |= {story.world.hosts[one - 1].status_by_hand for one in runs}
-        assert ending.code and ending.commands and lines.issuperset(ending.commands)
-        assert len(set(ending.commands)) == len(ending.commands)
+    if run.result.exit_code != 5:
+        return
+    ending = run.world.ending
+    allowed_commands = set()
+    for server in run.world.servers:
+        if re.search(rf"(broker|controller) {server.id} \(n", ending.message):
+            host = run.world.hosts[server.id - 1]
+            allowed_commands.add(host.start_by_hand)
+            if may_get_status_command(run, server):
+                allowed_commands.add(host.status_by_hand)
+
+    assert ending.code
+    assert ending.commands
+    assert allowed_commands.issuperset(ending.commands)
+    assert len(set(ending.commands)) == len(ending.commands)
+
+
+def may_get_status_command(run: SimulatedRun, server: Server) -> bool:
+    """Return whether the final message may give a node's status command instead of its start."""
+    # A node that is still starting must not be started twice.
+    if was_alive_at(server, run.result.at):
+        return True
+    # A node may die unnoticed after the tool gives up on it, while the final check reads the
+    # registry and then the metrics of the other nodes. A slow node takes longer to check.
+    final_check_s = 2 * REQUEST_TIMEOUT_S + HIDDEN_STALENESS_S + total_suspension_s(run.schedule)
+    node_check_s = 2 * server.behaviour.process_search_s + server.behaviour.response_time_s
+    if server.last_disrupted_at >= run.result.at - final_check_s - node_check_s:
+        return True
+    # The tool attended to the other stopped nodes after it last checked this one.
+    if run.world.also_stopped:
+        return True
+    # If a start has just failed, an earlier message already gives the start command.
+    advice = f"start it: `{run.world.hosts[server.id - 1].start_by_hand}`"
+    return any(advice in line for line in run.world.lines_with("start-failed"))
 
 
 def was_alive_at(server: Server, moment: float) -> bool:
     """Return whether the node had a running process at ``moment``."""
-    lives = [one for one in server.jvms if one.started_at <= moment]
-    return any(one.exited_at is None or one.exited_at > moment for one in lives)
+    jvms = [jvm for jvm in server.jvms if jvm.started_at <= moment]
+    return any(jvm.exited_at is None or jvm.exited_at > moment for jvm in jvms)
 
 
-def has_no_defect(story: SimulatedRun) -> None:
+def has_no_internal_error(run: SimulatedRun) -> None:
     """The tool never exits with code 1, which indicates a bug."""
-    assert story.result.exit_code != 1, story.result.internal_error
+    assert run.result.exit_code != 1, run.result.internal_error
 
 
-def ends_in_bounded_time(story: SimulatedRun) -> None:
-    """Every run finishes within the bound that `longest` computes from its schedule."""
-    assert story.result.at - story.world.began <= longest(story.schedule)
+def finishes_in_bounded_time(run: SimulatedRun) -> None:
+    """Every run finishes within the bound that `max_run_duration_s` computes from its schedule."""
+    assert run.result.at - run.world.began <= max_run_duration_s(run.schedule)
 
 
-def longest(schedule: Schedule) -> float:
+def max_run_duration_s(schedule: Schedule) -> float:
     """Return how long (s) a run may take: the health waits, tasks and restart of every node."""
-    question = REQUEST_TIMEOUT_S  # the timeout for an unresponsive ZooKeeper, JVM or host
-    jobs = (schedule.pre_stop, schedule.post_stop, schedule.post_start)
-    tasks = sum(job.duration_s for job in jobs if job)
-    cache = max((nature.metrics_cache_s or 0.0 for nature in schedule.brokers), default=0.0)
-    check = schedule.check_interval_s + 2 * question + cache
+    timeout_s = REQUEST_TIMEOUT_S  # the timeout for an unresponsive ZooKeeper, JVM or host
+    tasks = (schedule.pre_stop, schedule.post_stop, schedule.post_start)
+    tasks_s = sum(task.duration_s for task in tasks if task)
+    cache_s = max((behaviour.metrics_cache_s or 0.0 for behaviour in schedule.brokers), default=0.0)
+    check_s = schedule.check_interval_s + 2 * timeout_s + cache_s
     if schedule.registry == KRAFT:
-        check += 5 * question
-    wait = (
+        check_s += 5 * timeout_s
+    health_wait_s = (
         (schedule.unhealthy_time_limit_s / schedule.check_interval_s + 2)
         * schedule.check_count
-        * check
+        * check_s
     )
-    restart = 2 * schedule.unhealthy_time_limit_s + 60 + 10 * question
-    nodes = len(schedule.brokers) + (VOTERS if schedule.registry == KRAFT else 0)
+    restart_s = 2 * schedule.unhealthy_time_limit_s + 60 + 10 * timeout_s
+    node_count = len(schedule.brokers) + (VOTERS if schedule.registry == KRAFT else 0)
     # Allow several waits per node, because the tool waits for health again after a long pause.
-    operator, waits = schedule.operator, 5
-    wanted = (
-        operator.reply_delay_s
-        + sum(at for _, at in operator.pause_key_presses)
-        + nodes * operator.pause_s
-    )
-    return nodes * (waits * wait + tasks + restart) + wait + question + pauses(schedule) + wanted
+    per_node_s = 5 * health_wait_s + tasks_s + restart_s
+    operator = schedule.operator
+    holds_s = sum(delay_s for _, delay_s in operator.pause_key_presses)
+    operator_s = operator.reply_delay_s + holds_s + node_count * operator.pause_s
+    final_checks_s = health_wait_s + timeout_s
+    return node_count * per_node_s + final_checks_s + total_suspension_s(schedule) + operator_s
 
 
-def pauses(schedule: Schedule) -> float:
+def total_suspension_s(schedule: Schedule) -> float:
     """Return the total time (s) for which faults suspend or block the tool."""
     return sum(
         fault.duration_s
@@ -587,465 +625,501 @@ def pauses(schedule: Schedule) -> float:
     )
 
 
-def pause_before_stop(schedule: Schedule) -> float:
+def suspension_allowance_s(schedule: Schedule) -> float:
     """Return how much older (s) a response may be at a stop because the tool was suspended."""
-    return min(pauses(schedule), MAX_PAUSE_BEFORE_STOP_S)
+    return min(total_suspension_s(schedule), MAX_PAUSE_BEFORE_STOP_S)
 
 
-def slowness(schedule: Schedule) -> float:
+def load_allowance_s(schedule: Schedule) -> float:
     """Return how much older (s) a response may be at a stop on a busy or distant cluster.
 
     This covers the round trips to the quorum, the lock and the host, one GC pause of the lock's
     coordinator, and one brief suspension of the tool.
     """
-    weather = schedule.background_load
-    stands_still = GC_S[1] * bool(weather.gc_pause_every_s) + STALL_S[1] * bool(
-        weather.tool_stall_every_s
-    )
-    return 20 * weather.round_trip_s + stands_still
+    load = schedule.background_load
+    gc_pause_s = max(GC_S) if load.gc_pause_every_s else 0.0
+    tool_stall_s = max(STALL_S) if load.tool_stall_every_s else 0.0
+    return 20 * load.round_trip_s + gc_pause_s + tool_stall_s
 
 
-def starts_nothing_while_its_old_process_is_seen(story: SimulatedRun) -> None:
+def sends_no_start_while_old_process_is_visible(run: SimulatedRun) -> None:
     """Within the time limit, no start is sent while the host shows the node's old process.
 
     This applies only to a process that the tool could have known about when it sent the stop.
     """
-    undoing = [
+    undo_messages = [
         line
-        for line in story.world.console.lines
+        for line in run.world.console.lines
         if "to bring back the node that was stopped by" in line
     ]
-    for start in story.world.starts:
+    for start in run.world.starts:
         # The stop took down another node before it also took effect on this one.
-        if any(f"broker {start.server.id} (" in line for line in undoing):
+        if any(f"broker {start.server.id} (" in line for line in undo_messages):
             continue
-        stops = [sent for sent in story.world.stops if sent.server is start.server]
+        stops = [stop for stop in run.world.stops if stop.server is start.server]
         # Another node's stop took this node down, or this start undoes a stop of the wrong node.
         if not stops or start.server.behaviour.stop.stops_nodes == OTHER_NODE:
             continue
         stop = stops[-1]
         if (
             start.server.behaviour.is_process_visible
-            and _is(start.jvm, stop.jvm)
-            and is_known(story, stop)
+            and is_same_jvm(start.jvm, stop.jvm)
+            and could_know_process(run, stop)
         ):
-            assert start.at - stop.at >= story.schedule.unhealthy_time_limit_s
+            assert start.at - stop.at >= run.schedule.unhealthy_time_limit_s
 
 
-def has_no_more_down_than_is_allowed(story: SimulatedRun) -> None:
+def respects_max_unavailable(run: SimulatedRun) -> None:
     """At most --max-unavailable nodes are stopped by the run and not yet back at any time."""
-    for number, sent in enumerate(story.world.stops, 1):
-        away = [
-            one for one in story.world.stops[:number] if not is_there_again(story, one, sent.at)
+    for count, latest_stop in enumerate(run.world.stops, start=1):
+        stops_so_far = run.world.stops[:count]
+        unavailable_ids = [
+            stop.server.id for stop in stops_so_far if not was_back_by(run, stop, latest_stop.at)
         ]
-        assert len(away) <= story.schedule.max_unavailable
+        assert len(unavailable_ids) <= run.schedule.max_unavailable
 
 
-def is_there_again(story: SimulatedRun, stopped: SentCommand, moment: float) -> bool:
+def was_back_by(run: SimulatedRun, stop: SentCommand, moment: float) -> bool:
     """Return whether the stop had no effect, or a new process had registered by ``moment``."""
-    stayed = stopped.jvm is not None and not stopped.jvm.is_stop_requested
-    return stayed or any(_served_by(life, moment) for life in story.jvms_since(stopped))
+    return had_no_effect(stop) or any(
+        had_registered_by(jvm, moment) for jvm in run.jvms_since(stop)
+    )
 
 
-def stops_nothing_after_a_failure(story: SimulatedRun) -> None:
+def stops_nothing_after_a_failure(run: SimulatedRun) -> None:
     """No stop is sent after a task has failed, even within the same batch.
 
     Also, no batch begins unless all nodes of the earlier batches have come back.
     """
-    for sent in story.world.stops:
-        assert all(at > sent.at for at in story.world.task_failures)
-    for first in batches(story):
-        earlier = [one for one in story.world.stops if one.batch < first.batch]
-        assert all(story.jvms_since(one) for one in earlier)
-        assert all(is_there_again(story, one, first.at) for one in earlier)
+    for stop in run.world.stops:
+        assert all(failed_at > stop.at for failed_at in run.world.task_failures)
+    for first_stop in first_stops_of_batches(run):
+        earlier_stops = [stop for stop in run.world.stops if stop.batch < first_stop.batch]
+        assert all(run.jvms_since(stop) for stop in earlier_stops)
+        assert all(was_back_by(run, stop, first_stop.at) for stop in earlier_stops)
 
 
-def stops_no_broker_twice(story: SimulatedRun) -> None:
+def stops_no_broker_twice(run: SimulatedRun) -> None:
     """A run sends at most one stop to each node."""
-    stopped = story.world.stopped_ids
-    assert len(stopped) == len(set(stopped))
+    stopped_ids = run.world.stopped_ids
+    assert len(stopped_ids) == len(set(stopped_ids))
 
 
-def stops_no_broker_that_somebody_else_restarted(story: SimulatedRun) -> None:
+def skips_externally_restarted_nodes(run: SimulatedRun) -> None:
     """No node is stopped if the tool could have known that it was already restarted in this run."""
-    for sent in story.world.stops:
-        assert sent.jvm in (None, sent.server.jvms[0]) or not is_known(story, sent)
+    for stop in run.world.stops:
+        if could_know_process(run, stop):
+            original_jvm = stop.server.jvms[0]
+            assert stop.jvm == original_jvm
 
 
-def is_known(story: SimulatedRun, sent: SentCommand) -> bool:
+def could_know_process(run: SimulatedRun, stop: SentCommand) -> bool:
     """Return whether the tool could have known about the process that was running at a stop."""
-    known = sent.checks[-1][0] - story.max_staleness_s if story.max_staleness_s else sent.read_at
-    if story.world.hosts_identify_process:
-        known = sent.process_searched_at
-    return sent.jvm is not None and sent.jvm.started_at <= known
+    if run.world.hosts_identify_process:
+        observed_at = stop.process_searched_at
+    elif run.max_staleness_s:
+        last_check_began_at, _ = stop.checks[-1]
+        observed_at = last_check_began_at - run.max_staleness_s
+    else:
+        observed_at = stop.read_at
+    return stop.jvm is not None and stop.jvm.started_at <= observed_at
 
 
-def stops_nothing_that_somebody_else_was_seen_to_be_stopping(story: SimulatedRun) -> None:
+def stops_no_node_that_is_already_shutting_down(run: SimulatedRun) -> None:
     """No node is stopped if its last check could have shown that it was already shutting down.
 
     The node's host or its metrics show the shutdown. This covers only the node that is about to be
     stopped, because the hosts of other nodes are not queried right before a stop.
     """
-    for sent in story.world.stops:
-        life, nature = sent.jvm, sent.server.behaviour
-        if life is None or life.stop_requested_at is None or life.stop_requested_at >= sent.at:
+    for stop in run.world.stops:
+        jvm = stop.jvm
+        behaviour = stop.server.behaviour
+        if jvm is None or jvm.stop_requested_at is None or jvm.stop_requested_at >= stop.at:
             continue
-        tells = (
-            nature.names_threads
-            if story.world.hosts_identify_process
-            else not story.max_staleness_s
-        )
-        looked_at = sent.process_searched_at if story.world.hosts_identify_process else sent.read_at
-        assert not tells or life.stop_requested_at >= looked_at, (
-            f"broker {sent.server.id} was stopping"
-        )
+        if run.world.hosts_identify_process:
+            is_detectable = behaviour.is_shutdown_detectable
+            observed_at = stop.process_searched_at
+        else:
+            is_detectable = not run.max_staleness_s
+            observed_at = stop.read_at
+        if is_detectable:
+            assert jvm.stop_requested_at >= observed_at, f"broker {stop.server.id} was stopping"
 
 
-def has_written_which_broker_it_stops_before_it_does(story: SimulatedRun) -> None:
+def writes_report_before_stop(run: SimulatedRun) -> None:
     """Before a stop, the report file lists the node as restarting and in the resume command.
 
     No node outside the batch is listed as restarting. The file is therefore correct even if the
     tool is killed right after the stop.
     """
-    for sent in story.world.stops:
-        assert sent.report_on_disk is not None
-        restarting = [record.broker.id for record in sent.report_on_disk.having(State.RESTARTING)]
-        batch = {one.id for one in story.world.batches[sent.batch - 1]}
-        assert sent.server.id in restarting and set(restarting) <= batch
-        assert str(sent.server.id) in sent.report_on_disk.resume.removeprefix("resume ").split(",")
+    for stop in run.world.stops:
+        assert stop.report_on_disk is not None
+        restarting_ids = [
+            record.broker.id for record in stop.report_on_disk.having(State.RESTARTING)
+        ]
+        batch_ids = {node.id for node in run.world.batches[stop.batch - 1]}
+        assert stop.server.id in restarting_ids
+        assert set(restarting_ids) <= batch_ids
+        assert str(stop.server.id) in stop.report_on_disk.resume.removeprefix("resume ").split(",")
 
 
-def has_left_a_note_of_what_it_stops_before_it_does(story: SimulatedRun) -> None:
+def writes_marker_before_stop(run: SimulatedRun) -> None:
     """Before a stop, the recovery marker lists the node, and no node outside its batch.
 
     If this run is killed, the next run then knows which nodes may be down. This does not apply if
     the marker could not be written.
     """
-    for sent in story.world.stops:
-        if sent.marker is not None:
-            batch = {one.id for one in story.world.batches[sent.batch - 1]}
-            noted = {one.node.id for one in read(sent.marker)}
-            assert sent.server.id in noted and noted <= batch
+    for stop in run.world.stops:
+        if stop.marker is not None:
+            batch_ids = {node.id for node in run.world.batches[stop.batch - 1]}
+            marker_ids = {entry.node.id for entry in read(stop.marker)}
+            assert stop.server.id in marker_ids
+            assert marker_ids <= batch_ids
 
 
-def leaves_no_note_of_a_broker_that_is_back(story: SimulatedRun) -> None:
+def clears_marker_after_restart(run: SimulatedRun) -> None:
     """When the tool exits, the recovery marker lists only nodes whose restart is unfinished.
 
     This does not apply if the tool was killed, or if the marker could not be written.
     """
-    note = story.world.lock.marker
-    if story.result.exit_code is not None and note is not None:
-        noted = {one.node.id for one in read(note)}
-        restarting = {one.id for one in story.world.roll.restarting}
-        assert noted <= restarting
+    marker = run.world.lock.marker
+    if run.result.exit_code is not None and marker is not None:
+        marker_ids = {entry.node.id for entry in read(marker)}
+        restarting_ids = {node.id for node in run.world.roll.restarting}
+        assert marker_ids <= restarting_ids
 
 
-def shows_at_the_end_what_became_of_each_broker(story: SimulatedRun) -> None:
+def reports_the_outcome_of_each_stop(run: SimulatedRun) -> None:
     """Unless the tool was killed, the final report has exactly one record for each stopped node.
 
     A node that is reported as restarted really got a new process, and its record has the downtime
     and both processes. A node that is reported as pending has a problem in its record, and the exit
     code is not 0.
     """
-    shown = story.world.report_file.on_disk
-    if story.result.exit_code is None or shown is None:
+    report = run.world.report_file.on_disk
+    if run.result.exit_code is None or report is None:
         return
-    for sent in story.world.stops:
-        (record,) = [record for record in shown.records if record.broker.id == sent.server.id]
+    for stop in run.world.stops:
+        (record,) = [record for record in report.records if record.broker.id == stop.server.id]
         if record.state is State.RESTARTED:
-            assert story.is_ours(sent.server.jvms[-1]) or len(sent.server.jvms) > 1
-            assert record.down_s is not None and record.new is not None and record.old is not None
+            assert run.was_launched_after_stop(stop.server.jvms[-1]) or len(stop.server.jvms) > 1
+            assert record.down_s is not None
+            assert record.new is not None
+            assert record.old is not None
         elif record.state is State.PENDING:
-            assert record.problem and story.result.exit_code != 0
+            assert record.problem
+            assert run.result.exit_code != 0
 
 
-def calls_no_stop_unclean_that_was_clean(story: SimulatedRun) -> None:
+def classifies_shutdowns_correctly(run: SimulatedRun) -> None:
     """A shutdown that is reported as clean or unclean agrees with Kafka's clean shutdown marker."""
-    for sent, record in _restarts(story):
-        if record.was_clean is not None and sent.jvm is not None:
+    for stop, record in stops_with_records(run):
+        if record.was_clean is not None and stop.jvm is not None:
             # A new process may have started and exited unobserved, which makes the marker
             # unreliable.
-            came_and_went = [one for one in story.jvms_since(sent) if not one.alive]
-            assert record.was_clean is sent.jvm.wrote_clean_shutdown_file or came_and_went
+            exited_new_jvms = [jvm for jvm in run.jvms_since(stop) if not jvm.alive]
+            assert record.was_clean is stop.jvm.wrote_clean_shutdown_file or exited_new_jvms
 
 
-def tells_of_a_stop_that_was_not_clean_where_that_can_be_seen(story: SimulatedRun) -> None:
+def reports_detectable_unclean_shutdowns(run: SimulatedRun) -> None:
     """A broker's unclean shutdown is recorded and warned about whenever it can be detected.
 
     Detection requires that no host has a fault and that the process is visible. Also, when the tool
     sees that the broker is gone, the stop command must have returned and no new process may have
     been launched.
     """
-    hidden = any(is_of_host(one) for one in story.schedule.faults)
-    for sent, record in _restarts(story):
-        life, gone_at = sent.jvm, record.gone_at
-        is_broker = not isinstance(sent.server, Node) or sent.server.is_broker
-        if (
-            hidden
-            or gone_at is None
-            or life is None
-            or not sent.server.behaviour.is_process_visible
-        ):
+    if has_host_fault(run.schedule):
+        return
+    for stop, record in stops_with_records(run):
+        jvm = stop.jvm
+        gone_at = record.gone_at
+        is_broker = not isinstance(stop.server, Node) or stop.server.is_broker
+        if gone_at is None or jvm is None or not stop.server.behaviour.is_process_visible:
             continue
-        if sent.at + sent.server.behaviour.stop.duration_s >= gone_at:
+        if stop.at + stop.server.behaviour.stop.duration_s >= gone_at:
             continue  # the stop command occupies one connection, and the start needs the other
-        is_started = any(one.started_at <= gone_at for one in story.jvms_since(sent))
-        if is_broker and not is_started and not life.wrote_clean_shutdown_file:
-            lines = story.world.console.errors
+        is_started = any(new_jvm.started_at <= gone_at for new_jvm in run.jvms_since(stop))
+        if is_broker and not is_started and not jvm.wrote_clean_shutdown_file:
+            lines = run.world.console.errors
             assert record.was_clean is False
             codes = "[stop-was-not-clean]", "[killed-while-stopping]"
             assert any(code in line for line in lines for code in codes)
 
 
-def _restarts(story: SimulatedRun) -> list[tuple[SentCommand, Record]]:
-    records = {one.broker.id: one for one in story.world.roll.progress.records}
-    return [(sent, records[sent.server.id]) for sent in story.world.stops]
+def stops_with_records(run: SimulatedRun) -> list[tuple[SentCommand, Record]]:
+    records = {record.broker.id: record for record in run.world.roll.progress.records}
+    return [(stop, records[stop.server.id]) for stop in run.world.stops]
 
 
-# Promises about the operator's controls
+# Invariants about the operator's controls
 
 
-def stops_nothing_after_the_maintenance_window(story: SimulatedRun) -> None:
+def stops_nothing_after_the_maintenance_window(run: SimulatedRun) -> None:
     """No stop is sent once the maintenance window (--until) has closed."""
-    if story.schedule.operator.window_s is not None:
-        over_at = story.world.began + story.schedule.operator.window_s
-        assert all(sent.at < over_at for sent in story.world.stops)
+    if run.schedule.operator.window_s is not None:
+        window_closes_at = run.world.began + run.schedule.operator.window_s
+        assert all(stop.at < window_closes_at for stop in run.world.stops)
 
 
-def asks_after_the_canaries_with_no_broker_in_hand(story: SimulatedRun) -> None:
+def waits_for_confirmation_after_canaries(run: SimulatedRun) -> None:
     """With --canary N, at most N nodes are stopped until the operator confirms.
 
     No restart is in progress during the prompt. Without --canary, there is no such prompt.
     """
-    operator = story.schedule.operator
+    operator = run.schedule.operator
     if not operator.canary:
-        assert story.world.prompts == []
+        assert run.world.prompts == []
         return
-    for stops, restarting in story.world.prompts:
-        assert stops <= operator.canary and restarting == 0
-    if not (story.world.prompts and operator.confirms):
-        assert len(story.world.stops) <= operator.canary
+    for stop_count, restarting_count in run.world.prompts:
+        assert stop_count <= operator.canary
+        assert restarting_count == 0
+    if not (run.world.prompts and operator.confirms):
+        assert len(run.world.stops) <= operator.canary
 
 
-def pauses_between_batches(story: SimulatedRun) -> None:
+def pauses_between_batches(run: SimulatedRun) -> None:
     """The configured pause elapses between the recovery of one batch and the next stop.
 
     The canary prompt replaces the pause.
     """
-    pause = story.schedule.operator.pause_s
-    ended = {
-        one.broker.id: one.recovered_at
-        for one in story.world.roll.progress.records
-        if one.recovered_at is not None
+    recovered_at = {
+        record.broker.id: record.recovered_at for record in run.world.roll.progress.records
     }
-    for before, sent in zip(batches(story), batches(story)[1:], strict=False):
-        is_asked = story.world.prompts and story.world.prompts[0][0] == story.world.stops.index(
-            sent
-        )
-        if not is_asked:
-            assert sent.at - ended[before.server.id] >= pause - 0.001  # float rounding
+    for previous_stop, stop in pairwise(first_stops_of_batches(run)):
+        if run.world.prompts:
+            stops_before_prompt, _ = run.world.prompts[0]
+            if run.world.stops.index(stop) == stops_before_prompt:
+                continue
+        paused_s = stop.at - recovered_at[previous_stop.server.id]
+        assert paused_s >= run.schedule.operator.pause_s - 0.001  # allow for float rounding
 
 
-def stops_nothing_while_a_person_holds_it(story: SimulatedRun) -> None:
+def begins_no_batch_while_operator_holds_the_run(run: SimulatedRun) -> None:
     """No batch begins while the operator holds the run, unless the hold has only just begun."""
-    for sent in batches(story):
-        earlier = [one for one in story.world.pause_key_history if one[0] <= sent.at]
-        since, is_held = earlier[-1] if earlier else (0.0, False)
-        assert not is_held or sent.at - since <= HELD_TOO_LATE_S + pause_before_stop(story.schedule)
-
-
-# Promises about KRaft
-
-
-def stops_no_voter_while_another_is_down_by_its_hand(story: SimulatedRun) -> None:
-    """No voter is stopped until every voter that the run stopped earlier has come back."""
-    for number, sent in enumerate(story.world.stops):
-        for before in story.world.stops[:number]:
-            if sent.is_voter and before.is_voter:
-                since = [life for life in story.jvms_since(before) if life.started_at <= sent.at]
-                stayed = before.jvm is not None and not before.jvm.is_stop_requested
-                assert stayed or any(_served_by(life, sent.at) for life in since)
-
-
-def _served_by(life: SimulatedJvm, moment: float) -> bool:
-    return life.registered_at is not None and life.registered_at <= moment
-
-
-def stops_no_voter_without_a_majority_of_the_others(story: SimulatedRun) -> None:
-    """A voter is stopped only if, just before, the other caught-up voters formed a majority."""
-    for sent in story.world.stops:
-        if not sent.is_voter:
+    for stop in first_stops_of_batches(run):
+        key_presses = [
+            (at, is_held) for at, is_held in run.world.pause_key_history if at <= stop.at
+        ]
+        if not key_presses:
             continue
-        max_age = QUORUM_NEWS_S + pause_before_stop(story.schedule) + slowness(story.schedule)
-        since = sent.at - max_age
+        pressed_at, is_held = key_presses[-1]
+        if is_held:
+            assert stop.at - pressed_at <= HOLD_LATENCY_S + suspension_allowance_s(run.schedule)
+
+
+# Invariants about KRaft
+
+
+def stops_one_voter_at_a_time(run: SimulatedRun) -> None:
+    """No voter is stopped until every voter that the run stopped earlier has come back."""
+    voter_stops = [stop for stop in run.world.stops if stop.is_voter]
+    for index, stop in enumerate(voter_stops):
+        for earlier_stop in voter_stops[:index]:
+            assert was_back_by(run, earlier_stop, stop.at)
+
+
+def had_registered_by(jvm: SimulatedJvm, moment: float) -> bool:
+    return jvm.registered_at is not None and jvm.registered_at <= moment
+
+
+def keeps_quorum_majority(run: SimulatedRun) -> None:
+    """A voter is stopped only if, just before, the other caught-up voters formed a majority."""
+    for stop in run.world.stops:
+        if not stop.is_voter:
+            continue
+        max_age_s = (
+            MAX_QUORUM_AGE_S + suspension_allowance_s(run.schedule) + load_allowance_s(run.schedule)
+        )
+        since = stop.at - max_age_s
         # If the quorum cannot spare a voter (--allow-downtime), all other voters must be caught up.
-        needed = min(story.world.controllers.majority, story.schedule.voters - 1)
-        seen = story.world.controllers.were_caught_up(since, sent.at)
-        assert any(len(ids - {sent.server.id}) >= needed for ids in seen)
+        required_count = min(run.world.controllers.majority, run.schedule.voters - 1)
+        caught_up_sets = run.world.controllers.were_caught_up(since, stop.at)
+        assert any(
+            len(voter_ids - {stop.server.id}) >= required_count for voter_ids in caught_up_sets
+        )
 
 
-def takes_no_replica_in_sync_from_a_partition_that_needs_it(story: SimulatedRun) -> None:
-    """A broker is stopped only if every partition can spare its batch, as `spares` defines.
+def keeps_min_isr(run: SimulatedRun) -> None:
+    """A broker is stopped only if every partition can spare its batch (see `can_spare_batch`).
 
     The tool cannot know what happened after its last ping of the brokers and its last placement
     request. So both must be recent, and the condition must have held at some point between them and
     the stop, allowing for stale metadata. This does not apply to a single-broker cluster, or if the
     tool cannot read the placement.
     """
-    if not story.world.exposes_placement or sum(s.is_broker for s in story.world.servers) == 1:
+    world = run.world
+    schedule = run.schedule
+    brokers = [server for server in world.servers if server.is_broker]
+    if not world.exposes_placement or len(brokers) == 1:
         return
-    for sent in story.world.stops:
-        if not sent.server.is_broker:
+    response_time_s = max(behaviour.response_time_s for behaviour in schedule.brokers)
+    allowance_s = (
+        3 * response_time_s + load_allowance_s(schedule) + suspension_allowance_s(schedule)
+    )
+    for stop in world.stops:
+        if not stop.server.is_broker:
             continue
-        batch = {one.server.id for one in story.world.stops if one.batch == sent.batch}
-        since = sent.last_ping[0] - INSTANT_S
-        slow = 3 * max(one.response_time_s for one in story.schedule.brokers) + slowness(
-            story.schedule
-        )
-        assert sent.at - since <= HEARD_S + slow + pause_before_stop(story.schedule)
-        assert sent.at - sent.placement_read_at <= PLACED_S + slow + pause_before_stop(
-            story.schedule
-        )
-        since = min(since, sent.placement_read_at - FETCH_S)
-        seen = story.world.metadata.between(since - longest_lie(story.schedule), sent.at)
-        assert any(spares(view, batch, story.schedule) for view in seen), (
-            f"broker {sent.server.id} was stopped at {sent.at}"
+        pinged_at = stop.last_ping[0] - INSTANT_S
+        assert stop.at - pinged_at <= MAX_PING_AGE_S + allowance_s
+        assert stop.at - stop.placement_read_at <= MAX_PLACEMENT_AGE_S + allowance_s
+
+        since = min(pinged_at, stop.placement_read_at - FETCH_S) - max_hidden_lag_s(schedule)
+        snapshots = world.metadata.between(since, stop.at)
+        batch_ids = stopped_ids_of_batch(run, stop.batch)
+        assert any(can_spare_batch(snapshot, batch_ids, schedule) for snapshot in snapshots), (
+            f"broker {stop.server.id} was stopped at {stop.at}"
         )
 
 
-def spares(view: MetadataSnapshot, batch: set[int], schedule: Schedule) -> bool:
+def stopped_ids_of_batch(run: SimulatedRun, batch_number: int) -> set[int]:
+    return {stop.server.id for stop in run.world.stops if stop.batch == batch_number}
+
+
+def can_spare_batch(snapshot: MetadataSnapshot, batch_ids: set[int], schedule: Schedule) -> bool:
     """Return whether each partition on the batch keeps enough serving ISR members without it.
 
     A partition needs its min ISR or all but one of its replicas, whichever is fewer. If no min ISR
     is specified, it needs all but one.
     """
-    return all(
-        len(view.serving.intersection(one.in_sync) - batch)
-        >= min(schedule.min_in_sync or len(one.assigned), len(one.assigned) - 1)
-        for one in view.partitions
-        if batch & set(one.assigned)
-    )
+    for partition in snapshot.partitions:
+        if batch_ids.isdisjoint(partition.assigned):
+            continue
+        replica_count = len(partition.assigned)
+        required_count = min(schedule.min_in_sync or replica_count, replica_count - 1)
+        remaining_isr = snapshot.serving.intersection(partition.in_sync) - batch_ids
+        if len(remaining_isr) < required_count:
+            return False
+    return True
 
 
-def longest_lie(schedule: Schedule) -> float:
+def max_hidden_lag_s(schedule: Schedule) -> float:
     """Return how long (s) a broker can undetectably present stale metadata as current."""
-    lies = [
-        one.duration_s for one in schedule.faults if one.kind is FaultKind.HIDDEN_STALE_METADATA
+    durations_s = [
+        fault.duration_s
+        for fault in schedule.faults
+        if fault.kind is FaultKind.HIDDEN_STALE_METADATA
     ]
-    return min(max(lies, default=0.0), MAX_HIDDEN_LAG_S)
+    return min(max(durations_s, default=0.0), MAX_HIDDEN_LAG_S)
 
 
-def starts_what_it_stopped_though_the_quorum_is_lost(story: SimulatedRun) -> None:
+def starts_stopped_nodes_even_without_quorum(run: SimulatedRun) -> None:
     """A stopped KRaft node is started once its process has exited, even without a quorum.
 
-    The process must exit at least `SEEN_GONE_S` before the time limit. This does not apply if the
-    run was terminated or a host has a fault.
+    The process must exit at least `EXIT_DETECTION_S` before the time limit. This does not apply if
+    the run was terminated or a host has a fault.
     """
-    if (
-        not story.world.is_kraft
-        or story.was_terminated
-        or any(is_of_host(one) for one in faults(story))
-    ):
+    if not run.world.is_kraft or run.was_terminated or has_host_fault(run.schedule):
         return
-    for sent in story.world.stops:
-        ended_at = sent.jvm.exited_at if sent.jvm is not None else sent.at
-        if ended_at is None or story.jvms_since(sent):
+    for stop in run.world.stops:
+        exited_at = stop.jvm.exited_at if stop.jvm is not None else stop.at
+        if exited_at is None or run.jvms_since(stop):
             continue
-        if ended_at - sent.at + SEEN_GONE_S <= story.schedule.unhealthy_time_limit_s:
-            assert story.start_attempts(sent), f"broker {sent.server.id} was not started"
+        if exited_at - stop.at + EXIT_DETECTION_S <= run.schedule.unhealthy_time_limit_s:
+            assert run.start_attempts(stop), f"broker {stop.server.id} was not started"
 
 
-def faults(story: SimulatedRun) -> tuple[Fault, ...]:
-    return story.schedule.faults
-
-
-def is_of_host(fault: Fault) -> bool:
+def has_host_fault(schedule: Schedule) -> bool:
     """Return whether a fault hides a process from the tool, or blocks its commands to a host."""
-    return fault.kind in (
+    host_faults = (
         FaultKind.SSH_REFUSED,
         FaultKind.SSH_TIMES_OUT,
         FaultKind.SSH_CUT,
         FaultKind.DUPLICATE_PROCESS,
     )
+    return any(fault.kind in host_faults for fault in schedule.faults)
 
 
-# Promises about busy clusters
+# Invariants about busy clusters
 
 
-def _backgrounds(
-    story: SimulatedRun, since: float, until: float
+def background_states(
+    run: SimulatedRun, since: float, until: float
 ) -> Iterator[list[BackgroundPartition]]:
     """Yield each state of the background partitions that metadata could show in this period."""
-    moment = since - FETCH_S - story.max_staleness_s - story.delay
+    moment = since - FETCH_S - run.max_staleness_s - run.quorum_detection_s
     while moment < until + 0.1:
-        yield story.world.background.at(moment)
+        yield run.world.background.at(moment)
         moment += 0.1
 
 
-def _lagging(extras: list[BackgroundPartition], story: SimulatedRun) -> list[BackgroundPartition]:
-    lagging = [extra for extra in extras if extra.out_of_sync and not extra.adding]
-    return [extra for extra in lagging if extra.topic not in story.schedule.accepted_topics]
+def lagging_partitions(
+    partitions: list[BackgroundPartition], run: SimulatedRun
+) -> list[BackgroundPartition]:
+    lagging = [
+        partition for partition in partitions if partition.out_of_sync and not partition.adding
+    ]
+    return [
+        partition for partition in lagging if partition.topic not in run.schedule.accepted_topics
+    ]
 
 
-def counts_no_check_with_an_isr_blip_without_grace(story: SimulatedRun) -> None:
+def counts_no_under_replicated_check_without_isr_grace(run: SimulatedRun) -> None:
     """Without --isr-grace, no check counts towards a streak if an ISR was shrunk throughout it.
 
     This covers the background partitions, except those that are being reassigned or whose topic is
     in --accept-out-of-sync.
     """
-    for sent in () if story.schedule.isr_grace_s else batches(story):
-        for began, ended in sent.checks[-story.schedule.check_count :]:
-            assert not all(_lagging(now, story) for now in _backgrounds(story, began, ended))
+    if run.schedule.isr_grace_s:
+        return
+    for stop in first_stops_of_batches(run):
+        for began_at, ended_at in stop.checks[-run.schedule.check_count :]:
+            states = background_states(run, began_at, ended_at)
+            assert any(not lagging_partitions(state, run) for state in states)
 
 
-def stops_a_broker_only_while_its_partitions_are_fully_in_sync(story: SimulatedRun) -> None:
+def stops_a_batch_only_with_full_isr(run: SimulatedRun) -> None:
     """A batch is stopped only if its partitions had a full ISR, even with --isr-grace.
 
     This must have held at some point since the last check began, allowing for stale metadata.
     Background partitions are exempt during a reassignment or with --accept-out-of-sync. In the
     other partitions, only the batch's own replicas may be out of the ISR.
     """
-    for first in batches(story):
-        batch = {sent.server.id for sent in story.world.stops if sent.batch == first.batch}
-        assert any(
-            all(batch.isdisjoint(extra.assigned) for extra in _lagging(now, story))
-            for now in _backgrounds(story, first.last_gate_check_at, first.at)
-        )
-        since = first.last_gate_check_at - story.max_staleness_s - story.delay - FETCH_S
+    for stop in first_stops_of_batches(run):
+        batch_ids = stopped_ids_of_batch(run, stop.batch)
         assert any(
             all(
-                batch.isdisjoint(partition.replicas)
-                or {*partition.replicas} <= {*partition.isr, *batch}
-                for partition in view.under_replicated
+                batch_ids.isdisjoint(partition.assigned)
+                for partition in lagging_partitions(state, run)
             )
-            for view in story.world.metadata.between(since, first.at)
+            for state in background_states(run, stop.last_gate_check_at, stop.at)
         )
 
+        since = stop.last_gate_check_at - run.max_staleness_s - run.quorum_detection_s - FETCH_S
+        snapshots = run.world.metadata.between(since, stop.at)
+        assert any(are_other_replicas_in_sync(snapshot, batch_ids) for snapshot in snapshots)
 
-def finishes_unless_it_has_an_excuse(story: SimulatedRun) -> None:
+
+def are_other_replicas_in_sync(snapshot: MetadataSnapshot, batch_ids: set[int]) -> bool:
+    """Return whether the batch's partitions have all their replicas on other brokers in the ISR."""
+    return all(
+        set(partition.replicas) - batch_ids <= set(partition.isr)
+        for partition in snapshot.under_replicated
+        if batch_ids.intersection(partition.replicas)
+    )
+
+
+def fails_only_for_an_allowed_reason(run: SimulatedRun) -> None:
     """The run exits with code 0 unless one of `ALLOWED_FAILURES` applies.
 
-    This is the liveness property. A tool that never restarted anything would keep most of the other
-    promises.
+    This is the liveness property. A tool that never restarted anything would satisfy most of the
+    other invariants.
     """
-    assert story.result.exit_code == 0 or any(
-        applies(story) for applies in ALLOWED_FAILURES.values()
-    )
+    assert run.result.exit_code == 0 or any(applies(run) for applies in ALLOWED_FAILURES.values())
 
 
 # Every top-level function of this module that is annotated to return None.
 INVARIANTS: list[Callable[[SimulatedRun], None]] = [
-    one
-    for one in list(vars().values())
-    if isfunction(one)
-    and one.__module__ == __name__
-    and one.__annotations__.get("return", "") is None
+    function
+    for function in list(vars().values())
+    if isfunction(function)
+    and function.__module__ == __name__
+    and function.__annotations__.get("return", "") is None
 ]
 
 
-def invariant_holds(promise: Callable[[SimulatedRun], None], story: SimulatedRun) -> bool:
+def invariant_holds(invariant: Callable[[SimulatedRun], None], run: SimulatedRun) -> bool:
     try:
-        promise(story)
+        invariant(run)
     except AssertionError:
         return False
     return True

@@ -8,7 +8,7 @@ import pytest
 
 from kafka_rolling_restart.model.cluster_state import ClusterState, Placement, Replicas, Topic
 from kafka_rolling_restart.task import Tasks
-from tests.properties.invariants import SimulatedRun, sends_no_start_beside_one_that_runs
+from tests.properties.invariants import SimulatedRun, sends_no_concurrent_starts
 from tests.simulation.kraft import Registry
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import (
@@ -32,38 +32,45 @@ from tests.support.worlds.batches import on_one_machine, refuse_stops
 from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER, NEVER_STARTS
 
 
-def down_s(story: SimulatedRun, broker: int) -> float:
-    found = story.world.roll.progress.records[broker - 1].down_s
-    assert found is not None, f"broker {broker} was not seen back"
-    return found
+def downtime_s(run: SimulatedRun, broker_id: int) -> float:
+    down_s = run.world.roll.progress.records[broker_id - 1].down_s
+    assert down_s is not None, f"broker {broker_id} did not come back"
+    return down_s
 
 
-class GrowingRegistry(Registry):
+def with_topic_on_brokers_1_and_2(placement: Placement) -> Placement:
+    topic = Topic("new", partitions=(Replicas(assigned=(1, 2), in_sync=(1, 2)),), min_in_sync=1)
+    return replace(placement, topics=(*placement.topics, topic))
+
+
+class NewTopicAfterBatchChoice(Registry):
     """After the first batch is chosen, a topic appears with all its replicas on that batch."""
 
-    is_chosen = False
+    is_batch_chosen = False
 
     def placement(
         self, stopping: Collection[int] | None = None, timeout: float | None = None
     ) -> Placement:
-        found = super().placement(stopping, timeout)
-        if not self.is_chosen:
-            self.is_chosen = True
-            return found
-        return replace(found, topics=(*found.topics, Topic("new", (Replicas((1, 2), (1, 2)),), 1)))
+        placement = super().placement(stopping, timeout)
+        if not self.is_batch_chosen:
+            self.is_batch_chosen = True
+            return placement
+        return with_topic_on_brokers_1_and_2(placement)
 
 
 def test_batch_is_chosen_again_if_a_new_topic_does_not_tolerate_it() -> None:
     world = World(
         replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT, pre_stop=TaskBehaviour(duration_s=1.0))
     )
-    world.registry = GrowingRegistry(world)
+    world.registry = NewTopicAfterBatchChoice(world)
+
     assert world.run().exit_code == 0
     # Each task ran only once.
     assert world.tasks_done == [("pre-stop", broker_id) for broker_id in (1, 2, 3, 4)]
 
 
 def test_batch_keeps_the_brokers_that_a_new_topic_tolerates() -> None:
+    """The new topic has its only replicas on brokers 1 and 2, so broker 2 leaves the batch."""
     world = World(
         replace(
             FOUR_BROKERS_IN_PAIRS,
@@ -73,35 +80,39 @@ def test_batch_keeps_the_brokers_that_a_new_topic_tolerates() -> None:
             max_unavailable=4,
         )
     )
-    world.registry = GrowingRegistry(world)
+    world.registry = NewTopicAfterBatchChoice(world)
+
     assert world.run().exit_code == 0
-    assert [sent.server.id for sent in world.stops if sent.batch == 1] == [1, 3, 4]
+    assert [stop.server.id for stop in world.stops if stop.batch == 1] == [1, 3, 4]
 
 
-@pytest.mark.parametrize("after_s", [0.0, 3.0, 8.0, 20.0])
-@pytest.mark.parametrize("returns_s", [3.0, 15.0])
+@pytest.mark.parametrize("effect_after_s", [0.0, 3.0, 8.0, 20.0])
+@pytest.mark.parametrize("exits_after_s", [3.0, 15.0])
 def test_delayed_stop_of_every_node_on_a_host_leaves_none_down(
-    after_s: float, returns_s: float
+    effect_after_s: float, exits_after_s: float
 ) -> None:
-    world = World(
-        on_one_machine(
-            BrokerBehaviour(stop=CommandBehaviour(effect_after_s=after_s, exits_after_s=returns_s))
-        )
-    )
-    end = world.run()
+    """Brokers 1 to 3 share a machine, and the stop command for broker 1 stops all three."""
+    delayed_stop = CommandBehaviour(effect_after_s=effect_after_s, exits_after_s=exits_after_s)
+    world = World(on_one_machine(BrokerBehaviour(stop=delayed_stop)))
+
+    result = world.run()
+
     assert world.stopped_ids == [1, 4]
-    assert end.exit_code == 4 and end.eventually_up >= {1, 2, 3, 4}
-    sentence = world.ending.message
-    assert "stop command for broker 1 (n1) also stopped broker 2 (n1), broker 3 (n1)" in sentence
-    assert "broker 3 (n1) are back" in sentence
+    assert result.exit_code == 4
+    assert result.eventually_up >= {1, 2, 3, 4}
+    message = world.ending.message
+    assert "stop command for broker 1 (n1) also stopped broker 2 (n1), broker 3 (n1)" in message
+    assert "broker 3 (n1) are back" in message
 
 
-SILENT = Fault(FaultKind.SSH_REFUSED, node_index=1, after_stop=1, delay_s=6.0, duration_s=3.0)
-LATE, LATE_JAVA_8 = (
-    BrokerBehaviour(exits_after_s=25.0, names_threads=names) for names in (True, False)
+BRIEF_SSH_OUTAGE = Fault(
+    FaultKind.SSH_REFUSED, node_index=1, after_stop=1, delay_s=6.0, duration_s=3.0
 )
+QUORUM_OUTAGE = Fault(FaultKind.QUORUM_LOST, after_stop=1, delay_s=22.0, duration_s=15.0)
+SLOW_EXIT = BrokerBehaviour(exits_after_s=25.0, is_shutdown_detectable=True)
+SLOW_EXIT_ON_JAVA_8 = BrokerBehaviour(exits_after_s=25.0, is_shutdown_detectable=False)
 # Before Kafka 4.0, a controller reports only on the brokers that the request lists.
-EIGHT = (
+EIGHT_BROKERS = (
     HEALTHY_BROKER,
     HEALTHY_BROKER,
     HEALTHY_BROKER,
@@ -114,144 +125,171 @@ EIGHT = (
 
 
 @pytest.mark.parametrize(
-    ("natures", "schedule", "down"),
+    ("behaviours", "overrides", "expected_down_ids"),
     [
-        ((HEALTHY_BROKER, BrokerBehaviour(unregisters_after_s=20.0)), {}, []),
-        ((NEVER_STARTS,), {}, [1]),
-        ((HEALTHY_BROKER, NEVER_STARTS), {}, [2]),
-        ((), {"faults": (SILENT,)}, []),
-        ((), {"faults": (replace(SILENT, delay_s=7.0),)}, []),
-        ((BrokerBehaviour(names_threads=False), LATE_JAVA_8, LATE_JAVA_8), {}, []),
-        (
-            (HEALTHY_BROKER, LATE, LATE),
-            {
-                "faults": (
-                    Fault(FaultKind.QUORUM_LOST, after_stop=1, delay_s=22.0, duration_s=15.0),
-                )
-            },
+        pytest.param(
+            (HEALTHY_BROKER, BrokerBehaviour(unregisters_after_s=20.0)),
+            {},
             [],
+            id="broker 2 unregisters slowly",
         ),
-        (EIGHT, {}, []),
-        (EIGHT, {"max_unavailable": 2}, []),
+        pytest.param((NEVER_STARTS,), {}, [1], id="broker 1 never starts"),
+        pytest.param((HEALTHY_BROKER, NEVER_STARTS), {}, [2], id="broker 2 never starts"),
+        pytest.param((), {"faults": (BRIEF_SSH_OUTAGE,)}, [], id="SSH outage after 6 s"),
+        pytest.param(
+            (), {"faults": (replace(BRIEF_SSH_OUTAGE, delay_s=7.0),)}, [], id="SSH outage after 7 s"
+        ),
+        pytest.param(
+            (
+                BrokerBehaviour(is_shutdown_detectable=False),
+                SLOW_EXIT_ON_JAVA_8,
+                SLOW_EXIT_ON_JAVA_8,
+            ),
+            {},
+            [],
+            id="slow exits on Java 8",
+        ),
+        pytest.param(
+            (HEALTHY_BROKER, SLOW_EXIT, SLOW_EXIT),
+            {"faults": (QUORUM_OUTAGE,)},
+            [],
+            id="slow exits during a quorum outage",
+        ),
+        pytest.param(EIGHT_BROKERS, {}, [], id="eight brokers"),
+        pytest.param(EIGHT_BROKERS, {"max_unavailable": 2}, [], id="eight brokers in pairs"),
     ],
 )
 def test_stopped_neighbours_are_started_even_if_one_is_stuck(
-    natures: tuple[BrokerBehaviour, ...], schedule: dict[str, Any], down: list[int]
+    behaviours: tuple[BrokerBehaviour, ...], overrides: dict[str, Any], expected_down_ids: list[int]
 ) -> None:
-    world = World(
-        on_one_machine(
-            *natures, **{"max_unavailable": 1, "unhealthy_time_limit_s": 600.0, **schedule}
-        )
-    )
-    end = world.run()
-    assert end.exit_code == (5 if down else 4)
-    assert [one.id for one in world.planned if one.id not in end.eventually_up] == down
+    """Brokers 1 to 3 share a machine, and the stop command for broker 1 stops all three."""
+    schedule = on_one_machine(*behaviours, max_unavailable=1, unhealthy_time_limit_s=600.0)
+    world = World(replace(schedule, **overrides))
+
+    result = world.run()
+
+    assert result.exit_code == (5 if expected_down_ids else 4)
+    down_ids = [server.id for server in world.planned if server.id not in result.eventually_up]
+    assert down_ids == expected_down_ids
     # The recovery marker lists the down brokers for the next run.
-    assert all(f'"id": {one}' in world.lock.marker for one in down)
+    assert all(f'"id": {broker_id}' in world.lock.marker for broker_id in expected_down_ids)
 
 
-@pytest.mark.parametrize("has_one_name", [True, False])
-@pytest.mark.parametrize("at", [0.0, 3.0, 6.0, 9.0])
-def test_neighbour_is_started_despite_one_lost_query(at: float, has_one_name: bool) -> None:
-    unheard = Fault(FaultKind.HOST_QUERY_LOST, node_index=1, after_stop=1, delay_s=at)
-    end = World(
-        on_one_machine(
-            max_unavailable=1, plan_size=1, share_host_name=has_one_name, faults=(unheard,)
-        )
-    ).run()
-    assert end.exit_code == 4 and end.eventually_up >= {1, 2, 3, 4}
+@pytest.mark.parametrize("share_host_name", [True, False])
+@pytest.mark.parametrize("delay_s", [0.0, 3.0, 6.0, 9.0])
+def test_neighbour_is_started_despite_one_lost_query(delay_s: float, share_host_name: bool) -> None:
+    lost_query = Fault(FaultKind.HOST_QUERY_LOST, node_index=1, after_stop=1, delay_s=delay_s)
+    schedule = on_one_machine(
+        max_unavailable=1, plan_size=1, share_host_name=share_host_name, faults=(lost_query,)
+    )
+
+    result = World(schedule).run()
+
+    assert result.exit_code == 4
+    assert result.eventually_up >= {1, 2, 3, 4}
 
 
 def test_neighbour_with_a_running_start_command_gets_no_second_start() -> None:
-    hangs = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=None),))
-    natures = (HEALTHY_BROKER, BrokerBehaviour(log_recovery_s=60.0), hangs)
-    story = SimulatedRun(on_one_machine(*natures, max_unavailable=1, unhealthy_time_limit_s=150.0))
-    assert [sent.server.id for sent in story.world.starts] == [1, 2, 3]
-    sends_no_start_beside_one_that_runs(story)
+    start_hangs = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=None),))
+    behaviours = (HEALTHY_BROKER, BrokerBehaviour(log_recovery_s=60.0), start_hangs)
+
+    run = SimulatedRun(on_one_machine(*behaviours, max_unavailable=1, unhealthy_time_limit_s=150.0))
+
+    assert [start.server.id for start in run.world.starts] == [1, 2, 3]
+    sends_no_concurrent_starts(run)
 
 
 def test_neighbours_are_started_though_the_quorum_went_down_with_them() -> None:
     world = World(on_one_machine(max_unavailable=1, combined=True, share_host_name=False))
-    end = world.run()
-    assert end.exit_code == 4 and end.eventually_up == {1, 2, 3, 4}
+
+    result = world.run()
+
+    assert result.exit_code == 4
+    assert result.eventually_up == {1, 2, 3, 4}
 
 
-class BusyRegistry(Registry):
+class NewTopicDuringHealthCheck(Registry):
     """A topic appears with all its replicas on the first batch.
 
     It is created during the first health check after the gate's placement request.
     """
 
-    was_asked = is_made = False
-    made_at = float("inf")
+    was_placement_requested = False
+    has_new_topic = False
+    topic_created_at = float("inf")
 
     def placement(
         self, stopping: Collection[int] | None = None, timeout: float | None = None
     ) -> Placement:
-        found = super().placement(stopping, timeout)
-        self.was_asked = self.was_asked or stopping is not None
-        if not self.is_made:
-            return found
-        return replace(found, topics=(*found.topics, Topic("new", (Replicas((1, 2), (1, 2)),), 1)))
+        placement = super().placement(stopping, timeout)
+        if stopping is not None:
+            self.was_placement_requested = True
+        if not self.has_new_topic:
+            return placement
+        return with_topic_on_brokers_1_and_2(placement)
 
     def state(self, restarted: Collection[int] = (), timeout: float | None = None) -> ClusterState:
-        if self.was_asked and not self.is_made:
-            self.is_made, self.made_at = True, self.clock.now()
+        if self.was_placement_requested and not self.has_new_topic:
+            self.has_new_topic = True
+            self.topic_created_at = self.clock.now()
         return super().state(restarted, timeout)
 
 
 def test_no_health_check_runs_between_the_placement_request_and_the_stop() -> None:
-    world = World(
-        replace(
-            FOUR_BROKERS_IN_PAIRS,
-            brokers=(BrokerBehaviour(response_time_s=0.9, process_search_s=8.0),) * 4,
-            registry=KRAFT,
-        )
-    )
-    world.registry = registry = BusyRegistry(world)
-    world.run()
-    first = [one for one in world.stops if one.batch == 1]
-    # If the topic appeared before the stops, the tool must have read the placement again and left
-    # one of the two brokers for a later batch.
-    assert len(first) == 1 or all(one.at < registry.made_at for one in first)
+    """A topic on brokers 1 and 2 appears in the first health check after a placement request."""
+    slow_broker = BrokerBehaviour(response_time_s=0.9, process_search_s=8.0)
+    world = World(replace(FOUR_BROKERS_IN_PAIRS, brokers=(slow_broker,) * 4, registry=KRAFT))
+    world.registry = NewTopicDuringHealthCheck(world)
+
+    result = world.run()
+
+    assert result.exit_code == 0
+    assert sorted(world.stopped_ids) == [1, 2, 3, 4]
+    # The topic appeared before the first stop, so the tool must have read the placement again and
+    # left broker 2 for a later batch.
+    assert world.registry.topic_created_at < world.stops[0].at
+    assert [stop.server.id for stop in world.stops if stop.batch == 1] == [1]
 
 
-class HeldUpRegistry(BusyRegistry):
+class NewTopicDuringSuspension(NewTopicDuringHealthCheck):
     """The topic appears while the tool is suspended, right after the gate's placement request."""
 
     def state(self, restarted: Collection[int] = (), timeout: float | None = None) -> ClusterState:
         return Registry.state(self, restarted, timeout)
 
     def controller(self) -> int | None:
-        if self.was_asked and not self.is_made:
+        if self.was_placement_requested and not self.has_new_topic:
             self.clock.sleep(100.0)
-            self.is_made = True
+            self.has_new_topic = True
         return super().controller()
 
 
 def test_cluster_is_rechecked_after_the_tool_was_stalled() -> None:
+    """During the stall, a topic appears that cannot lose brokers 1 and 2 at the same time."""
     world = World(replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT))
-    world.registry = HeldUpRegistry(world)
+    world.registry = NewTopicDuringSuspension(world)
+
     assert world.run().exit_code == 0
-    assert [one.server.id for one in world.stops if one.batch == 1] == [1]
+    assert [stop.server.id for stop in world.stops if stop.batch == 1] == [1]
 
 
 def test_no_pause_follows_a_skipped_broker() -> None:
-    by_others = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
-    paused = replace(
+    external_restart = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
+    schedule = replace(
         FOUR_BROKERS_IN_PAIRS,
         registry=KRAFT,
         max_unavailable=1,
         operator=Operator(pause_s=1000.0),
-        faults=(by_others,),
+        faults=(external_restart,),
     )
-    world = World(paused)
+    world = World(schedule)
+
     assert world.run().exit_code == 0
     assert world.stopped_ids == [2, 3, 4]
     assert world.stops[0].at - world.began < 1000
 
 
-class Draining:
+class DrainTaskThatFailsOnBroker2:
     """A task that drains a broker, and fails for broker 2."""
 
     def run(self, host: str) -> None:
@@ -261,135 +299,160 @@ class Draining:
 
 def test_unstopped_broker_whose_pre_stop_tasks_ran_is_reported() -> None:
     world = World(FOUR_BROKERS_IN_PAIRS)
-    world.tasks = Tasks([Draining()], [], [])
+    world.tasks = Tasks(pre_stop=[DrainTaskThatFailsOnBroker2()])
+
     world.run()
+
     assert "pre-stop tasks have run: broker 1 (n1)" in world.ending.message
+
+
+def test_failed_pre_stop_task_lists_no_other_broker_in_a_sequential_roll() -> None:
     world = World(replace(FOUR_BROKERS_IN_PAIRS, max_unavailable=1))
-    world.tasks = Tasks([Draining()], [], [])
+    world.tasks = Tasks(pre_stop=[DrainTaskThatFailsOnBroker2()])
+
     world.run()
+
     assert "Also not stopped" not in world.ending.message
 
 
-def test_a_host_that_hangs_keeps_no_other_broker_down() -> None:
-    alone = down_s(SimulatedRun(replace(FOUR_BROKERS_IN_PAIRS, unhealthy_time_limit_s=600.0)), 2)
-    hangs = Fault(kind=FaultKind.FREEZES, node_index=0, after_stop=1, delay_s=0.5, duration_s=300.0)
-    story = SimulatedRun(
-        replace(FOUR_BROKERS_IN_PAIRS, unhealthy_time_limit_s=600.0, faults=(hangs,))
-    )
-    assert down_s(story, 2) <= 2 * alone
+def test_frozen_broker_does_not_keep_the_rest_of_its_batch_down() -> None:
+    schedule = replace(FOUR_BROKERS_IN_PAIRS, unhealthy_time_limit_s=600.0)
+    baseline = SimulatedRun(schedule)
+    freeze = Fault(FaultKind.FREEZES, node_index=0, after_stop=1, delay_s=0.5, duration_s=300.0)
+
+    run = SimulatedRun(replace(schedule, faults=(freeze,)))
+
+    assert downtime_s(run, broker_id=2) <= 2 * downtime_s(baseline, broker_id=2)
 
 
-def test_brokers_whose_metrics_take_long_are_down_no_longer_together_than_alone() -> None:
-    slow = replace(
+def test_batching_at_most_doubles_the_downtime_of_brokers_with_slow_metrics() -> None:
+    schedule = replace(
         FOUR_BROKERS_IN_PAIRS,
         brokers=(BrokerBehaviour(response_time_s=3.0),) * 4,
-        max_unavailable=1,
         unhealthy_time_limit_s=600.0,
     )
-    alone = down_s(SimulatedRun(replace(slow, max_unavailable=1)), 4)
-    assert down_s(SimulatedRun(replace(slow, max_unavailable=4)), 4) <= 2 * alone
+
+    sequential_run = SimulatedRun(replace(schedule, max_unavailable=1))
+    batched_run = SimulatedRun(replace(schedule, max_unavailable=4))
+
+    assert downtime_s(batched_run, broker_id=4) <= 2 * downtime_s(sequential_run, broker_id=4)
 
 
 @pytest.mark.parametrize(
-    ("nature", "limit", "registry"),
+    ("behaviour", "time_limit_s", "registry"),
     [
         (BrokerBehaviour(), 600.0, KRAFT),
-        (BrokerBehaviour(names_threads=False), 600.0, KRAFT),
+        (BrokerBehaviour(is_shutdown_detectable=False), 600.0, KRAFT),
         (BrokerBehaviour(exits_after_s=90.0), 60.0, KRAFT),
         (BrokerBehaviour(is_process_visible=False), 600.0, ZOOKEEPER),
     ],
-    ids=["Java 17", "Java 8", "its stop outlasts the limit", "its host hides its process"],
+    ids=["Java 17", "Java 8", "shutdown outlasts the time limit", "process is hidden"],
 )
-def test_a_neighbour_that_was_stopped_instead_is_started(
-    nature: BrokerBehaviour, limit: float, registry: str
+def test_neighbour_that_was_stopped_by_mistake_is_started(
+    behaviour: BrokerBehaviour, time_limit_s: float, registry: str
 ) -> None:
     """On Java 8, the host cannot detect that a broker is in a controlled shutdown."""
+    behaviours = (behaviour,) * 4
     schedule = on_one_machine(
-        *(nature,) * 4, ends=OTHER_NODE, max_unavailable=1, unhealthy_time_limit_s=limit
+        *behaviours, stops_nodes=OTHER_NODE, max_unavailable=1, unhealthy_time_limit_s=time_limit_s
     )
-    end = World(replace(schedule, registry=registry)).run()
-    assert end.exit_code == 4 and end.eventually_up >= {1, 2, 3, 4}
+
+    result = World(replace(schedule, registry=registry)).run()
+
+    assert result.exit_code == 4
+    assert result.eventually_up >= {1, 2, 3, 4}
 
 
-class SharedWorld(World):
+class WorldWithForeignNode(World):
     """Broker 1 shares its machine with a node of another cluster."""
 
     def _machines(self) -> list[Machine]:
-        first, *others = self.servers
-        shared = Machine(self, [first, Server(self, 8, HEALTHY_BROKER)])
-        return [shared, *(Machine(self, [one]) for one in others)]
+        first_server, *other_servers = self.servers
+        shared_machine = Machine(self, [first_server, Server(self, 8, HEALTHY_BROKER)])
+        return [shared_machine, *(Machine(self, [server]) for server in other_servers)]
 
 
-@pytest.mark.parametrize(("ends", "status"), [(ALL_NODES, 5), (OWN_NODE, 0)])
-def test_stopping_a_node_of_another_cluster_fails_the_run(ends: str, status: int) -> None:
-    world = SharedWorld(
-        Schedule(
-            brokers=(
-                BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ends)),
-                HEALTHY_BROKER,
-            )
-        )
-    )
-    end = world.run()
-    assert (end.exit_code, len(world.stops)) == (status, 1 if status else 2)
-    assert world.ending.code == ("stopped-another-node" if status else "done")
+@pytest.mark.parametrize(
+    ("stops_nodes", "exit_code", "stop_count", "message_code"),
+    [(ALL_NODES, 5, 1, "stopped-another-node"), (OWN_NODE, 0, 2, "done")],
+    ids=["stops every node on the host", "stops only its own node"],
+)
+def test_stopping_a_node_of_another_cluster_fails_the_run(
+    stops_nodes: str, exit_code: int, stop_count: int, message_code: str
+) -> None:
+    behaviour = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=stops_nodes))
+    world = WorldWithForeignNode(Schedule(brokers=(behaviour, HEALTHY_BROKER)))
+
+    assert world.run().exit_code == exit_code
+    assert len(world.stops) == stop_count
+    assert world.ending.code == message_code
 
 
-def test_a_second_signal_names_the_neighbours_that_went_down_too() -> None:
+def test_neighbours_that_also_went_down_are_reported_after_a_second_signal() -> None:
     signals = (Signal(after_stop=1, delay_s=1.0), Signal(after_stop=1, delay_s=5.0))
     world = World(
         on_one_machine(BrokerBehaviour(exits_after_s=20.0), max_unavailable=1, signals=signals)
     )
+
     assert world.run().exit_code == 5
-    sentence = world.ending.message
-    assert all(f"broker {one} (n1)" in sentence for one in (1, 2, 3))
-    assert all(f'"id": {one}' in world.lock.marker for one in (1, 2, 3))
+    message = world.ending.message
+    assert all(f"broker {broker_id} (n1)" in message for broker_id in (1, 2, 3))
+    assert all(f'"id": {broker_id}' in world.lock.marker for broker_id in (1, 2, 3))
 
 
 def test_postponed_neighbour_with_another_host_name_is_started() -> None:
     world = World(on_one_machine(share_host_name=False))
-    world.registry = GrowingRegistry(world)
-    end = world.run()
-    assert end.exit_code == 4 and end.eventually_up >= {1, 2, 3, 4}
+    world.registry = NewTopicAfterBatchChoice(world)
+
+    result = world.run()
+
+    assert result.exit_code == 4
+    assert result.eventually_up >= {1, 2, 3, 4}
 
 
 # In the second case, both hosts refuse at first, and the third attempt reaches only one of them.
-@pytest.mark.parametrize("refusals", [{2: 1}, {1: 2, 2: 3}])
+@pytest.mark.parametrize("refusals_by_broker", [{2: 1}, {1: 2, 2: 3}])
 def test_a_stop_that_does_not_reach_one_host_of_a_batch_is_tried_again(
-    refusals: dict[int, int],
+    refusals_by_broker: dict[int, int],
 ) -> None:
     world = World(replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT))
-    for broker, times in refusals.items():
-        refuse_stops(world, broker, times)
+    for broker_id, times in refusals_by_broker.items():
+        refuse_stops(world, broker_id=broker_id, times=times)
+
     assert world.run().exit_code == 0
-    assert sorted(one.server.id for one in world.stops) == [1, 2, 3, 4]
+    assert sorted(world.stopped_ids) == [1, 2, 3, 4]
 
 
 def test_skipped_broker_stays_skipped_when_another_stop_is_retried() -> None:
-    by_others = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
-    world = World(replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT, faults=(by_others,)))
-    refuse_stops(world, 2)
+    external_restart = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
+    world = World(replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT, faults=(external_restart,)))
+    refuse_stops(world, broker_id=2)
+
     assert world.run().exit_code == 0
     assert world.stopped_ids == [2, 3, 4]
 
 
 @pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
 def test_marker_records_a_broker_that_went_down_after_its_restart(registry: str) -> None:
-    dies = Fault(kind=FaultKind.CRASHES, node_index=0, after_stop=1, delay_s=40.0)
+    crash = Fault(kind=FaultKind.CRASHES, node_index=0, after_stop=1, delay_s=40.0)
     world = World(
         Schedule(
             brokers=(HEALTHY_BROKER,) * 3,
             unhealthy_time_limit_s=60.0,
             registry=registry,
-            faults=(dies,),
+            faults=(crash,),
         )
     )
+
     assert world.run().exit_code == 5
     assert '"id": 1' in world.lock.marker
 
 
 def test_resume_command_omits_neighbours_outside_the_plan() -> None:
     world = World(on_one_machine(max_unavailable=1, plan_size=1, post_start=TaskBehaviour()))
-    end = world.run()
-    assert end.exit_code == 4 and end.eventually_up >= {1, 2, 3, 4}
-    assert [one.id for one in world.roll.progress.left] == [1]
+
+    result = world.run()
+
+    assert result.exit_code == 4
+    assert result.eventually_up >= {1, 2, 3, 4}
+    assert [broker.id for broker in world.roll.progress.left] == [1]

@@ -20,7 +20,7 @@ from kafka_rolling_restart.model.cluster_state import (
 from kafka_rolling_restart.rules.batches import next_batch, predict_batches
 
 EXAMPLES = int(os.environ.get("KRR_EXAMPLES", 0)) or 200
-many = settings(max_examples=EXAMPLES, database=None, deadline=None)
+batch_settings = settings(max_examples=EXAMPLES, database=None, deadline=None)
 
 
 @dataclass(frozen=True)
@@ -28,129 +28,148 @@ class Case:
     plan: tuple[Broker, ...]
     placement: Placement
     quorum: Quorum | None
-    most: int
+    max_unavailable: int
     margin: int | None
 
 
 @st.composite
-def cases(draw: st.DrawFn, settled: bool = False) -> Case:
+def cases(draw: st.DrawFn, all_in_sync: bool = False) -> Case:
     ids = range(1, draw(st.integers(1, 9)) + 1)
-    racks = {one: draw(st.sampled_from(["", "a", "b", "c"])) for one in ids}
-    some = st.lists(st.sampled_from(ids), unique=True, min_size=1, max_size=4)
+    racks = {broker_id: draw(st.sampled_from(["", "a", "b", "c"])) for broker_id in ids}
+    assignments = st.lists(st.sampled_from(ids), unique=True, min_size=1, max_size=4)
 
     def replicas() -> Replicas:
-        assigned = sorted(draw(some))
-        in_sync = [one for one in assigned if settled or draw(st.integers(0, 5))]
-        removing = [one for one in assigned[1:] if not draw(st.integers(0, 5))]
-        return Replicas(tuple(assigned), tuple(in_sync), tuple(removing))
+        assigned = sorted(draw(assignments))
+        # About one replica in six is out of sync, and one in six is being removed.
+        in_sync = [
+            broker_id for broker_id in assigned if all_in_sync or draw(st.integers(0, 5)) != 0
+        ]
+        removing = [broker_id for broker_id in assigned[1:] if draw(st.integers(0, 5)) == 0]
+        return Replicas(assigned=tuple(assigned), in_sync=tuple(in_sync), removing=tuple(removing))
 
     topics = tuple(
         Topic(
             f"topic-{number}",
-            tuple(replicas() for _ in range(draw(st.integers(1, 4)))),
-            draw(st.sampled_from([None, 1, 1, 2, 2, 3])),
+            partitions=tuple(replicas() for _ in range(draw(st.integers(1, 4)))),
+            min_in_sync=draw(st.sampled_from([None, 1, 1, 2, 2, 3])),
         )
         for number in range(draw(st.integers(0, 3)))
     )
     quorum = None
     if draw(st.booleans()):
-        late = st.sampled_from([0.0] if settled else [0.0, 0.0, 0.0, 9.0])
-        voters = tuple(QuorumReplica(one, draw(late)) for one in ids[:5])
-        quorum = Quorum(1, 1, voters)
+        lags_s = st.sampled_from([0.0] if all_in_sync else [0.0, 0.0, 0.0, 9.0])
+        voters = tuple(QuorumReplica(broker_id, behind_s=draw(lags_s)) for broker_id in ids[:5])
+        quorum = Quorum(leader=1, epoch=1, voters=voters)
     order = draw(st.permutations(list(ids)))
-    plan = tuple(Broker(one, f"kafka{one}", rack=racks[one]) for one in order)
+    plan = tuple(
+        Broker(broker_id, f"kafka{broker_id}", rack=racks[broker_id]) for broker_id in order
+    )
     return Case(
-        plan,
-        Placement(topics),
-        quorum,
-        draw(st.integers(1, 4)),
-        draw(st.sampled_from([None, 0, 1])),
+        plan=plan,
+        placement=Placement(topics),
+        quorum=quorum,
+        max_unavailable=draw(st.integers(1, 4)),
+        margin=draw(st.sampled_from([None, 0, 1])),
     )
 
 
-def breaks_a_partition(stopped: set[int], case: Case) -> bool:
+def breaks_a_partition(stopped_ids: set[int], case: Case) -> bool:
     """Return whether the stops leave any partition with too few in-sync replicas."""
     for topic in case.placement.topics:
         for partition in topic.partitions:
-            if not stopped & set(partition.assigned):
+            if not stopped_ids & set(partition.assigned):
                 continue
-            for_good = set(partition.assigned) - set(partition.removing)
-            minimum = len(for_good) - 1 if topic.min_in_sync is None else topic.min_in_sync
-            minimum = max(minimum, 1)
+            staying_ids = set(partition.assigned) - set(partition.removing)
+            min_isr = len(staying_ids) - 1 if topic.min_in_sync is None else topic.min_in_sync
+            min_isr = max(min_isr, 1)
             # A partition that could never spare a replica must keep all but one.
-            asked = min(minimum + (case.margin or 0), len(for_good) - 1)
-            in_sync = set(partition.in_sync) & for_good
-            if case.margin is None and len(in_sync & stopped) > 1:
-                asked = max(asked, 2)
-            if len(in_sync - stopped) < asked:
+            required_count = min(min_isr + (case.margin or 0), len(staying_ids) - 1)
+            in_sync = set(partition.in_sync) & staying_ids
+            if case.margin is None and len(in_sync & stopped_ids) > 1:
+                required_count = max(required_count, 2)
+            if len(in_sync - stopped_ids) < required_count:
                 return True
     return False
 
 
-def breaks_the_quorum(stopped: set[int], case: Case) -> bool:
+def breaks_the_quorum(stopped_ids: set[int], case: Case) -> bool:
     if case.quorum is None:
         return False
-    voters = {one.id for one in case.quorum.voters}
-    left = [one for one in case.quorum.voters if one.behind_s == 0 and one.id not in stopped]
-    if not stopped & voters:
+    voter_ids = {voter.id for voter in case.quorum.voters}
+    remaining_voters = [
+        voter for voter in case.quorum.voters if voter.behind_s == 0 and voter.id not in stopped_ids
+    ]
+    if not stopped_ids & voter_ids:
         return False
-    return len(stopped & voters) > 1 or len(left) * 2 <= len(voters)
+    return len(stopped_ids & voter_ids) > 1 or len(remaining_voters) * 2 <= len(voter_ids)
 
 
-def is_allowed(stopped: set[int], case: Case) -> bool:
-    return not breaks_a_partition(stopped, case) and not breaks_the_quorum(stopped, case)
+def is_allowed(stopped_ids: set[int], case: Case) -> bool:
+    return not breaks_a_partition(stopped_ids, case) and not breaks_the_quorum(stopped_ids, case)
 
 
 def after_reassignments(placement: Placement) -> Placement:
-    def moved(one: Replicas) -> Replicas:
-        left = tuple(broker for broker in one.assigned if broker not in one.removing)
-        return Replicas(left, left)
+    def after_reassignment(replicas: Replicas) -> Replicas:
+        staying_ids = tuple(
+            broker for broker in replicas.assigned if broker not in replicas.removing
+        )
+        return Replicas(assigned=staying_ids, in_sync=staying_ids)
 
     topics = [
-        one._replace(partitions=tuple(map(moved, one.partitions))) for one in placement.topics
+        topic._replace(partitions=tuple(map(after_reassignment, topic.partitions)))
+        for topic in placement.topics
     ]
     return Placement(tuple(topics))
 
 
-def may_come_now(case: Case) -> list[int]:
+def eligible_ids(case: Case) -> list[int]:
     """Return the ids that are eligible for the next batch. The leader is the last voter to go."""
-    ids = [one.id for one in case.plan]
-    if case.quorum is None or not {one.id for one in case.quorum.voters[1:]} & set(ids):
+    ids = [broker.id for broker in case.plan]
+    if case.quorum is None or not {voter.id for voter in case.quorum.voters[1:]} & set(ids):
         return ids
-    return [one for one in ids if one != case.quorum.leader]
+    return [broker_id for broker_id in ids if broker_id != case.quorum.leader]
 
 
 @seed(1)
-@many
+@batch_settings
 @given(cases())
 def test_every_batch_is_safe_and_maximal(case: Case) -> None:
-    batch = next_batch(case.plan, case.placement, case.quorum, case.most, case.margin)
-    assert len(batch) <= case.most
+    batch = next_batch(case.plan, case.placement, case.quorum, case.max_unavailable, case.margin)
+
+    assert len(batch) <= case.max_unavailable
     assert not batch or is_allowed(set(batch), case)
-    if len(batch) < case.most:
-        others = [one for one in may_come_now(case) if one not in batch]
-        assert [one for one in others if is_allowed({*batch, one}, case)] == []
+    if len(batch) < case.max_unavailable:
+        omitted_ids = [broker_id for broker_id in eligible_ids(case) if broker_id not in batch]
+        assert [
+            broker_id for broker_id in omitted_ids if is_allowed({*batch, broker_id}, case)
+        ] == []
 
 
 @seed(1)
-@many
+@batch_settings
 @given(cases())
-def test_a_batch_is_the_same_whatever_the_order_of_topics_and_partitions(case: Case) -> None:
-    topics = [one._replace(partitions=one.partitions[::-1]) for one in case.placement.topics]
-    other = Placement(tuple(topics[::-1]))
-    asked = (case.quorum, case.most, case.margin)
-    assert next_batch(case.plan, case.placement, *asked) == next_batch(case.plan, other, *asked)
+def test_batch_does_not_depend_on_the_order_of_topics_and_partitions(case: Case) -> None:
+    topics = [topic._replace(partitions=topic.partitions[::-1]) for topic in case.placement.topics]
+    reversed_placement = Placement(tuple(reversed(topics)))
+
+    def batch_for(placement: Placement):
+        return next_batch(case.plan, placement, case.quorum, case.max_unavailable, case.margin)
+
+    assert batch_for(case.placement) == batch_for(reversed_placement)
 
 
 @seed(1)
-@many
-@given(cases(settled=True))
-def test_every_roll_ends_with_each_broker_in_one_batch(case: Case) -> None:
+@batch_settings
+@given(cases(all_in_sync=True))
+def test_predicted_batches_are_safe_and_contain_each_broker_once(case: Case) -> None:
     # The tool refuses a smaller quorum before it plans batches.
     assume(case.quorum is None or len(case.quorum.voters) >= 3)
-    found = predict_batches(case.plan, case.placement, case.quorum, case.most, case.margin)
-    told = [one for batch in found.batches for one in batch]
-    assert sorted(told) == sorted(one.id for one in case.plan)
-    assert max(map(len, found.batches)) <= case.most
-    later = replace(case, placement=after_reassignments(case.placement))
-    assert all(is_allowed(set(batch), later) for batch in found.batches)
+    prediction = predict_batches(
+        case.plan, case.placement, case.quorum, case.max_unavailable, case.margin
+    )
+    batched_ids = [broker_id for batch in prediction.batches for broker_id in batch]
+
+    assert sorted(batched_ids) == sorted(broker.id for broker in case.plan)
+    assert max(map(len, prediction.batches)) <= case.max_unavailable
+    reassigned_case = replace(case, placement=after_reassignments(case.placement))
+    assert all(is_allowed(set(batch), reassigned_case) for batch in prediction.batches)

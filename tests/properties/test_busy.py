@@ -21,206 +21,280 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.world import World
 
-each_world = pytest.mark.parametrize("name", WORLDS)
+each_cluster_kind = pytest.mark.parametrize("cluster_kind", WORLDS)
 
 
-def said(world):
-    return world.output
-
-
-@each_world
+@each_cluster_kind
 @pytest.mark.parametrize("condition", CONDITIONS, ids=lambda condition: condition.name)
-def test_a_roll_finishes_without_a_warning(name, condition):
-    weather = replace(condition.load, big_brokers=1)
-    world, end = roll(name, 6, weather, isr_grace_s=condition.isr_grace, plan_size=2)
-    expected = "[isr-blips]" if weather.same_partition else "no warning is expected"
-    assert (end.exit_code, [line for line in world.console.errors if expected not in line]) == (
-        0,
-        [],
-    )
+def test_a_roll_finishes_without_a_warning(cluster_kind, condition):
+    load = replace(condition.load, big_brokers=1)
+
+    world, result = roll(cluster_kind, 6, load, isr_grace_s=condition.isr_grace, plan_size=2)
+
+    assert result.exit_code == 0
+    warnings = world.console.errors
+    if load.same_partition:  # a flapping partition is expected to cause this warning
+        warnings = [line for line in warnings if "[isr-blips]" not in line]
+    assert warnings == []
 
 
-@each_world
-def test_a_reassignment_that_ends_between_two_requests_breaks_no_streak(name):
-    world, _ = roll(name, 6, MOVES, plan_size=2)
-    assert not re.search(r"[( ]move\d+: ", said(world))
+@each_cluster_kind
+def test_a_reassignment_that_ends_between_two_requests_breaks_no_streak(cluster_kind):
+    world, _ = roll(cluster_kind, 6, MOVES, plan_size=2)
+    # The reassigned topics are named move0, move1 and so on. No failed check may list one of them.
+    assert not re.search(r"[( ]move\d+: ", world.output)
 
 
 def test_large_metadata_on_a_slow_link_does_not_abort_the_run():
-    world, end = roll(
+    world, result = roll(
         "KRaft", 6, replace(MOVES, round_trip_s=0.35, metadata_decoding_s=7.0), plan_size=1
     )
-    assert end.exit_code == 0, said(world)
+    assert result.exit_code == 0, world.output
 
 
-@each_world
-def test_a_broker_that_is_catching_up_is_shown_and_not_stopped(name):
-    weather = BackgroundLoad(catch_up_s=900.0, behind_at_first=True, big_brokers=1)
-    world, end = roll(name, 6, weather, plan_size=1)
-    assert end.exit_code == 0 and world.stops[0].at - world.created > 900
-    assert re.search(r"; catching up: 1[34] GB behind, about 1[45] min", said(world))
+@each_cluster_kind
+def test_first_stop_waits_for_a_catch_up_and_reports_its_progress(cluster_kind):
+    load = BackgroundLoad(catch_up_s=900.0, behind_at_first=True, big_brokers=1)
+
+    world, result = roll(cluster_kind, 6, load, plan_size=1)
+
+    assert result.exit_code == 0
+    assert world.stops[0].at - world.created > 900
+    assert re.search(r"; catching up: 1[34] GB behind, about 1[45] min", world.output)
 
 
-def roll_with(partitions_at, **more):
+def restart_broker_1(partitions_at, **overrides):
     """Restart broker 1 of 4. ``partitions_at`` maps elapsed seconds to background partitions."""
-    world = World(replace(WORLDS["KRaft"], brokers=(BROKER,) * 4, plan_size=1, **more))
-    world.background.at = lambda at: partitions_at(at - world.created)
+    world = World(replace(WORLDS["KRaft"], brokers=(BROKER,) * 4, plan_size=1, **overrides))
+    world.background.at = lambda now: partitions_at(now - world.created)
     return world, world.run()
 
 
 def test_blips_elsewhere_do_not_extend_the_wait_for_a_stuck_replica():
-    def partitions_at(at):
-        slot, phase = divmod(at, 300)
+    def partitions_at(elapsed_s):
+        # Every 300 s, broker 4 drops out of the ISR of another topic, and catches up within 25 s.
+        blip_number, blip_age_s = divmod(elapsed_s, 300)
         blip = BackgroundPartition(
-            f"blip{slot}", (2, 3, 4), (4,) * (phase < 25), lag=int(3000 - 100 * phase)
+            f"blip{blip_number}",
+            assigned=(2, 3, 4),
+            out_of_sync=(4,) if blip_age_s < 25 else (),
+            lag=int(3000 - 100 * blip_age_s),
         )
-        return [BackgroundPartition("stuck", (2, 3, 4), (3,), lag=5000), blip]
+        return [BackgroundPartition("stuck", assigned=(2, 3, 4), out_of_sync=(3,), lag=5000), blip]
 
-    world, end = roll_with(partitions_at)
-    assert end.exit_code == 3 and end.at - world.began < 700
+    world, result = restart_broker_1(partitions_at)
+
+    assert result.exit_code == 3
+    assert result.at - world.began < 700
 
 
 def test_a_lag_that_grows_before_it_shrinks_is_waited_for():
-    def partitions_at(at):
-        lag = int(min(1000 + at * 10_000, 250 * (1260 - at)))
-        return [BackgroundPartition("burst", (2, 3, 1), (1,) * (lag > 0), lag=lag)]
+    def partitions_at(elapsed_s):
+        growing_lag = 1000 + elapsed_s * 10_000
+        shrinking_lag = 250 * (1260 - elapsed_s)  # reaches zero after 1260 s
+        lag = int(min(growing_lag, shrinking_lag))
+        return [
+            BackgroundPartition(
+                "burst", assigned=(2, 3, 1), out_of_sync=(1,) if lag > 0 else (), lag=lag
+            )
+        ]
 
-    world, end = roll_with(partitions_at)
-    assert end.exit_code == 0 and world.stops[0].at - world.created > 1260
+    world, result = restart_broker_1(partitions_at)
 
-
-def test_an_accepted_partition_that_is_often_out_delays_a_stop_only_until_it_is_back():
-    def partitions_at(at):
-        return [BackgroundPartition("hot", (1, 2, 3), (3,) * (5 < at % 100 < 55))]
-
-    world, end = roll_with(partitions_at, accepted_topics=("hot",))
-    assert end.exit_code == 0 and 155 <= world.stops[0].at - world.created < 160
-
-
-def test_without_the_lag_a_long_catch_up_ends_the_run_at_the_limit():
-    weather = BackgroundLoad(catch_up_s=900.0)
-    world = World(replace(WORLDS["KRaft"], brokers=(BROKER,) * 4, background_load=weather))
-    world.registry.client.log_offsets = lambda *_about, **_how: {}
-    assert world.run().exit_code == 4 and len(world.stops) == 1
+    assert result.exit_code == 0
+    assert world.stops[0].at - world.created > 1260
 
 
-@each_world
-def test_a_flapping_partition_ends_the_run_with_advice_that_works(name):
-    world, end = roll(name, 6, FLAPPING, unhealthy_time_limit_s=120.0)
-    assert end.exit_code in (3, 4)
+def test_accepted_flapping_partition_delays_a_stop_only_until_its_isr_is_full():
+    def partitions_at(elapsed_s):
+        # Broker 3 rejoins the ISR after 55 s, 155 s and so on.
+        is_lagging = 5 < elapsed_s % 100 < 55
+        return [
+            BackgroundPartition("hot", assigned=(1, 2, 3), out_of_sync=(3,) if is_lagging else ())
+        ]
+
+    world, result = restart_broker_1(partitions_at, accepted_topics=("hot",))
+
+    assert result.exit_code == 0
+    assert 155 <= world.stops[0].at - world.created < 160
+
+
+def test_long_catch_up_hits_the_time_limit_if_the_lag_cannot_be_read():
+    load = BackgroundLoad(catch_up_s=900.0)
+    world = World(replace(WORLDS["KRaft"], brokers=(BROKER,) * 4, background_load=load))
+    world.registry.client.log_offsets = lambda *_args, **_kwargs: {}
+
+    assert world.run().exit_code == 4
+    assert len(world.stops) == 1
+
+
+@each_cluster_kind
+def test_flapping_partition_aborts_the_run_and_suggests_isr_grace(cluster_kind):
+    world, result = roll(cluster_kind, 6, FLAPPING, unhealthy_time_limit_s=120.0)
+
+    assert result.exit_code in (3, 4)
     (advice,) = [line for line in world.console.errors if "[isr-blips]" in line]
-    assert "3 times (hot-0)" in advice and "--isr-grace 60s" in advice
+    assert "3 times (hot-0)" in advice
+    assert "--isr-grace 60s" in advice
     assert "--isr-grace 60s" in world.ending.message
 
 
-@each_world
+@each_cluster_kind
 @pytest.mark.parametrize("option", [{"isr_grace_s": 60.0}, {"accepted_topics": ("hot",)}], ids=str)
-def test_all_brokers_of_a_flapping_partition_are_restarted(name, option):
-    world, end = roll(name, 3, FLAPPING, **option)
-    assert end.exit_code == 0 and said(world).count("[out-of-sync-accepted]") <= 1
+def test_all_brokers_of_a_flapping_partition_are_restarted(cluster_kind, option):
+    world, result = roll(cluster_kind, 3, FLAPPING, **option)
+
+    assert result.exit_code == 0
+    assert world.output.count("[out-of-sync-accepted]") <= 1
 
 
-@each_world
-def test_stops_that_rely_on_a_flapping_replica_get_one_warning(name):
-    world, end = roll(name, 3, FLAPPING, isr_grace_s=60.0)
-    assert end.exit_code == 0 and said(world).count("[isr-blips]") == 1
+@each_cluster_kind
+def test_stops_that_rely_on_a_flapping_replica_get_one_warning(cluster_kind):
+    world, result = roll(cluster_kind, 3, FLAPPING, isr_grace_s=60.0)
+
+    assert result.exit_code == 0
+    assert world.output.count("[isr-blips]") == 1
 
 
 @pytest.mark.parametrize(
-    ("sick_id", "every_s", "stops"),
+    ("flapping_id", "period_s", "expected_stops"),
     [(4, 75, 0), (4, 200, 1), (1, 75, 1)],
     ids=["keeps dropping out", "drops out rarely", "is restarted next"],
 )
-def test_a_broker_that_keeps_dropping_out_loses_its_grace(sick_id, every_s, stops):
-    def partitions_at(at):
-        out = (sick_id,) if 5 < at % every_s < 50 else ()
-        return [BackgroundPartition(topic, (1, 2, 4), out) for topic in ("orders", "clicks")]
+def test_a_broker_that_keeps_dropping_out_loses_its_grace(flapping_id, period_s, expected_stops):
+    def partitions_at(elapsed_s):
+        out_of_sync = (flapping_id,) if 5 < elapsed_s % period_s < 50 else ()
+        return [
+            BackgroundPartition(topic, assigned=(1, 2, 4), out_of_sync=out_of_sync)
+            for topic in ("orders", "clicks")
+        ]
 
-    world, end = roll_with(partitions_at, isr_grace_s=60.0)
-    assert len(world.stops) == stops and (stops or end.exit_code == 3)
+    world, result = restart_broker_1(partitions_at, isr_grace_s=60.0)
+
+    assert len(world.stops) == expected_stops
+    if expected_stops == 0:
+        assert result.exit_code == 3
 
 
 def test_an_accepted_replica_that_drops_out_before_its_stop_is_not_waited_for():
-    def partitions_at(at):
-        return [BackgroundPartition("orders", (2, 3, 4, 1), (1,) if at > 30 else ())]
+    def partitions_at(elapsed_s):
+        return [
+            BackgroundPartition(
+                "orders", assigned=(2, 3, 4, 1), out_of_sync=(1,) if elapsed_s > 30 else ()
+            )
+        ]
 
-    assert roll_with(partitions_at, accepted_topics=("orders",))[1].exit_code == 0
+    _, result = restart_broker_1(partitions_at, accepted_topics=("orders",))
+
+    assert result.exit_code == 0
 
 
-def test_with_only_a_count_the_grace_applies_to_the_count():
+def test_isr_grace_applies_if_only_the_under_replicated_count_is_known():
     schedule = replace(WORLDS["ZooKeeper with JMXProxy"], has_usable_listener=False, plan_size=2)
     schedule = replace(schedule, brokers=(BROKER,) * 4, background_load=FLAPPING, isr_grace_s=60.0)
     world = World(schedule)
+
     assert world.run().exit_code == 0
-    assert all(
-        not world.background.at(sent.last_gate_check_at)[1].out_of_sync for sent in world.stops
-    )
+    for stop in world.stops:
+        flapping_partition = world.background.at(stop.last_gate_check_at)[1]
+        assert not flapping_partition.out_of_sync
 
 
 @pytest.mark.parametrize(
-    ("lagging", "lasts", "is_unhealthy"),
+    ("lagging_indexes", "duration_s", "is_unhealthy"),
     [((3,), 15.0, False), ((3,), 60.0, True), ((0,), 15.0, True), ((2, 3), 15.0, True)],
     ids=["brief", "too long", "just restarted", "under min ISR"],
 )
-def test_isr_grace_covers_only_a_brief_and_harmless_dropout(lagging, lasts, is_unhealthy):
+def test_isr_grace_covers_only_a_brief_and_harmless_dropout(
+    lagging_indexes, duration_s, is_unhealthy
+):
     faults = tuple(
-        Fault(FaultKind.OUT_OF_SYNC, node_index=place, after_stop=1, delay_s=70.0, duration_s=lasts)
-        for place in lagging
+        Fault(
+            FaultKind.OUT_OF_SYNC,
+            node_index=index,
+            after_stop=1,
+            delay_s=70.0,
+            duration_s=duration_s,
+        )
+        for index in lagging_indexes
     )
-    world, end = roll("KRaft", 4, BackgroundLoad(), isr_grace_s=30.0, faults=faults, plan_size=1)
-    assert end.exit_code == 0
-    assert said(world).count("the cluster is healthy again") == 1 + is_unhealthy
+
+    world, result = roll("KRaft", 4, BackgroundLoad(), isr_grace_s=30.0, faults=faults, plan_size=1)
+
+    assert result.exit_code == 0
+    # The cluster recovers once from the restart, and again if the dropout made it unhealthy.
+    expected_recoveries = 2 if is_unhealthy else 1
+    assert world.output.count("the cluster is healthy again") == expected_recoveries
 
 
 def test_a_stop_waits_for_a_blip_on_its_partitions_without_a_new_streak():
-    calm, _ = roll("KRaft", 4, BackgroundLoad(), plan_size=1)
-    due = calm.stops[0].at - calm.began
-    blip = Fault(FaultKind.OUT_OF_SYNC, node_index=1, delay_s=due - 5.0, duration_s=20.0)
+    baseline, _ = roll("KRaft", 4, BackgroundLoad(), plan_size=1)
+    stop_due_s = baseline.stops[0].at - baseline.began
+    blip = Fault(FaultKind.OUT_OF_SYNC, node_index=1, delay_s=stop_due_s - 5.0, duration_s=20.0)
+
     world, _ = roll("KRaft", 4, BackgroundLoad(), isr_grace_s=60.0, faults=(blip,), plan_size=1)
-    assert 15.0 <= world.stops[0].at - world.began - due < 20.0
+
+    # The blip ends 15 s after the stop was due. A new streak would take about two minutes.
+    stop_delay_s = world.stops[0].at - world.began - stop_due_s
+
+    assert 15.0 <= stop_delay_s < 20.0
 
 
 def test_stop_waits_for_a_partition_in_grace_although_min_isr_allows_it():
     class WithDefaultMinIsr(BackgroundPartition):
         min_in_sync = 1
 
-    calm, _ = roll_with(lambda _at: [])
-    due = calm.stops[0].at - calm.created
+    baseline, _ = restart_broker_1(lambda _elapsed_s: [])
+    stop_due_s = baseline.stops[0].at - baseline.created
 
-    def partitions_at(at):
-        return [WithDefaultMinIsr("orders", (1, 2, 3), (2,) if due - 5 < at < due + 20 else ())]
+    def partitions_at(elapsed_s):
+        is_lagging = stop_due_s - 5 < elapsed_s < stop_due_s + 20
+        return [
+            WithDefaultMinIsr("orders", assigned=(1, 2, 3), out_of_sync=(2,) if is_lagging else ())
+        ]
 
-    world, end = roll_with(partitions_at, isr_grace_s=60.0)
-    assert end.exit_code == 0 and due + 20 <= world.stops[0].at - world.created < due + 30
+    world, result = restart_broker_1(partitions_at, isr_grace_s=60.0)
+
+    assert result.exit_code == 0
+    assert stop_due_s + 20 <= world.stops[0].at - world.created < stop_due_s + 30
 
 
-@each_world
+@each_cluster_kind
 @pytest.mark.parametrize(
-    ("pauses_at", "is_unhealthy"),
+    ("pause_times_s", "resets_streak"),
     [((20.0,), False), ((20.0, 60.0), True), ((20.0, 26.0), True)],
     ids=["once", "twice in two minutes", "again at once"],
 )
-def test_one_long_gc_pause_is_forgiven_but_not_two(name, pauses_at, is_unhealthy):
+def test_one_long_gc_pause_is_tolerated_but_two_reset_the_streak(
+    cluster_kind, pause_times_s, resets_streak
+):
     faults = tuple(
-        Fault(FaultKind.FREEZES, node_index=2, delay_s=at - 0.1, duration_s=5.0) for at in pauses_at
+        Fault(FaultKind.FREEZES, node_index=2, delay_s=pause_at - 0.1, duration_s=5.0)
+        for pause_at in pause_times_s
     )
-    world, end = roll(name, 4, BackgroundLoad(), faults=faults, plan_size=1)
-    assert end.exit_code == 0
-    assert (world.stops[0].at - world.began > 125.0) is is_unhealthy
+
+    world, result = roll(cluster_kind, 4, BackgroundLoad(), faults=faults, plan_size=1)
+
+    assert result.exit_code == 0
+    # An uninterrupted streak of healthy checks takes less than 125 s.
+    was_stop_delayed = world.stops[0].at - world.began > 125.0
+    assert was_stop_delayed is resets_streak
 
 
-def test_a_stop_that_is_held_back_is_tried_until_the_time_limit():
-    world = World(
-        Schedule(
-            (BrokerBehaviour(),) * 3, registry=KRAFT, plan_size=1, unhealthy_time_limit_s=600.0
-        )
+def test_stop_that_does_not_reach_the_host_is_retried_until_the_time_limit():
+    schedule = Schedule(
+        brokers=(BrokerBehaviour(),) * 3, registry=KRAFT, plan_size=1, unhealthy_time_limit_s=600.0
     )
-    world.machines[0].refused_stops = 20
-    assert world.run().exit_code == 0
-    world = World(world.schedule)
-    world.machines[0].refused_stops = FOREVER
-    end = world.run()
-    assert end.exit_code == 3 and 600 <= end.at - world.began < 660
+
+    recovering_world = World(schedule)
+    recovering_world.machines[0].refused_stops = 20
+    assert recovering_world.run().exit_code == 0
+
+    failing_world = World(schedule)
+    failing_world.machines[0].refused_stops = FOREVER
+    result = failing_world.run()
+    assert result.exit_code == 3
+    assert 600 <= result.at - failing_world.began < 660
 
 
 @pytest.mark.parametrize(
@@ -228,7 +302,12 @@ def test_a_stop_that_is_held_back_is_tried_until_the_time_limit():
 )
 def test_a_small_quorum_is_restarted_one_node_at_a_time(brokers, voters, combined):
     schedule = Schedule(
-        (BrokerBehaviour(),) * brokers, registry=KRAFT, roles="all", unhealthy_time_limit_s=150.0
+        brokers=(BrokerBehaviour(),) * brokers,
+        registry=KRAFT,
+        roles="all",
+        unhealthy_time_limit_s=150.0,
     )
     world = World(replace(schedule, voters=voters, combined=combined))
-    assert world.run().exit_code == 0 and len(world.stops) == len(world.servers)
+
+    assert world.run().exit_code == 0
+    assert len(world.stops) == len(world.servers)

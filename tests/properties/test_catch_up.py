@@ -12,93 +12,125 @@ from tests.simulation.schedule import Operator
 from tests.simulation.world import World
 
 FOLLOWER_THROTTLE = "follower.replication.throttled.replicas"
-REMOVAL = f"--entity-name big --delete-config {FOLLOWER_THROTTLE}"
-LIMIT_S = 120.0
+REMOVE_THROTTLE_ARGUMENTS = f"--entity-name big --delete-config {FOLLOWER_THROTTLE}"
+TIME_LIMIT_S = 120.0
 
 
-def lagging_world(lag_after: Callable[[float], float], **schedule) -> World:
+def lagging_world(lag_after: Callable[[float], float], **overrides) -> World:
     """Return a world in which broker 1 lags by ``lag_after(seconds)`` records after its restart."""
-    schedule = {
-        "brokers": (BROKER,) * 3,
-        "plan_size": 1,
-        "unhealthy_time_limit_s": LIMIT_S,
-        **schedule,
-    }
-    world = World(replace(WORLDS["KRaft"], **schedule))
+    schedule = replace(
+        WORLDS["KRaft"], brokers=(BROKER,) * 3, plan_size=1, unhealthy_time_limit_s=TIME_LIMIT_S
+    )
+    world = World(replace(schedule, **overrides))
 
-    def partitions_at(at: float) -> list[BackgroundPartition]:
-        joined_at = [life.registered_at for life in world.servers[0].jvms[1:]]
-        lag = round(lag_after(at - joined_at[0])) if joined_at and joined_at[0] else 0
-        return [BackgroundPartition("big", (2, 3, 1), (1,) if lag > 0 else (), lag=max(lag, 0))]
+    def partitions_at(now: float) -> list[BackgroundPartition]:
+        new_jvms = world.servers[0].jvms[1:]
+        rejoined_at = new_jvms[0].registered_at if new_jvms else None
+        lag = round(lag_after(now - rejoined_at)) if rejoined_at else 0
+        return [
+            BackgroundPartition(
+                "big", assigned=(2, 3, 1), out_of_sync=(1,) if lag > 0 else (), lag=max(lag, 0)
+            )
+        ]
 
     world.background.at = partitions_at
     return world
 
 
-def with_code(lines: list[str], code: str) -> list[str]:
-    return [line for line in lines if f"[{code}]" in line]
+def errors_with(world: World, code: str) -> list[str]:
+    return [line for line in world.console.errors if f"[{code}]" in line]
 
 
 def test_catch_up_survives_a_burst_that_outlasts_the_time_limit():
-    world = lagging_world(lambda seconds: 50_000 - 100 * seconds + 20_000 * (seconds > 100))
-    assert (world.run().exit_code, world.console.errors) == (0, [])
+    def lag_after(seconds):
+        burst = 20_000 if seconds > 100 else 0  # takes 200 s to replicate
+        return 50_000 - 100 * seconds + burst
+
+    world = lagging_world(lag_after)
+
+    assert world.run().exit_code == 0
+    assert world.console.errors == []
 
 
 def test_the_wait_is_not_extended_after_the_maintenance_window():
-    world = lagging_world(lambda seconds: 2000 - seconds, operator=Operator(window_s=600.0))
-    end = world.run()
-    assert end.exit_code == 4
-    assert 600 < end.at - world.began < 600 + LIMIT_S + 15
-    (ending,) = with_code(world.console.errors, "cluster-not-healthy")
-    assert "--until" in ending
+    world = lagging_world(
+        lag_after=lambda seconds: 2000 - seconds, operator=Operator(window_s=600.0)
+    )
+
+    result = world.run()
+
+    assert result.exit_code == 4
+    assert 600 < result.at - world.began < 600 + TIME_LIMIT_S + 15
+    (final_error,) = errors_with(world, "cluster-not-healthy")
+    assert "--until" in final_error
 
 
 def test_a_short_catch_up_may_end_after_the_maintenance_window():
-    world = lagging_world(lambda seconds: 100 - seconds, operator=Operator(window_s=150.0))
+    world = lagging_world(
+        lag_after=lambda seconds: 100 - seconds, operator=Operator(window_s=150.0)
+    )
     assert world.run().exit_code == 0
 
 
-@pytest.mark.parametrize(("hours", "warnings"), [(2, 0), (4, 1)])
-def test_a_catch_up_of_many_hours_is_warned_of_once(hours, warnings):
-    world = lagging_world(lambda seconds: (hours * 3600 - seconds) * (seconds < 600))
+@pytest.mark.parametrize(("hours", "expected_warnings"), [(2, 0), (4, 1)])
+def test_catch_up_that_would_take_many_hours_causes_one_warning(hours, expected_warnings):
+    def lag_after(seconds):
+        # At one record per second the catch-up would take hours, but it completes after 600 s.
+        return hours * 3600 - seconds if seconds < 600 else 0
+
+    world = lagging_world(lag_after)
     world.registry.client.throttled = {"big": (FOLLOWER_THROTTLE,)}
+
     assert world.run().exit_code == 0
-    assert len(with_code(world.console.errors, "under-replicated")) == warnings
-    assert sum(REMOVAL in line for line in world.console.errors) == warnings
+    assert len(errors_with(world, "under-replicated")) == expected_warnings
+    assert (
+        len([line for line in world.console.errors if REMOVE_THROTTLE_ARGUMENTS in line])
+        == expected_warnings
+    )
 
 
-def test_a_slow_start_of_a_catch_up_is_not_warned_of():
-    world = lagging_world(lambda seconds: 90_000 - seconds - 500 * max(seconds - 40, 0))
-    assert (world.run().exit_code, world.console.errors) == (0, [])
+def test_catch_up_that_only_starts_slowly_causes_no_warning():
+    """The lag shrinks by one record per second for 40 s, and then about 500 times as fast."""
+    world = lagging_world(lag_after=lambda seconds: 90_000 - seconds - 500 * max(seconds - 40, 0))
+
+    assert world.run().exit_code == 0
+    assert world.console.errors == []
 
 
 @pytest.mark.parametrize(("topic", "is_the_cause"), [("big", True), ("topic", False)])
 def test_final_error_blames_a_leftover_throttle_only_if_its_topic_lags(topic, is_the_cause):
-    world = lagging_world(lambda seconds: 1000 + 100 * seconds)
+    world = lagging_world(lag_after=lambda seconds: 1000 + 100 * seconds)
     world.registry.client.throttled = {topic: (FOLLOWER_THROTTLE,)}
+
     assert world.run().exit_code == 4
-    (ending,) = with_code(world.console.errors, "cluster-not-healthy")
-    assert "falling behind" in ending
-    assert ("--delete-config" in ending) is is_the_cause
+    (final_error,) = errors_with(world, "cluster-not-healthy")
+    assert "falling behind" in final_error
+    assert ("--delete-config" in final_error) is is_the_cause
 
 
 def test_refusal_for_a_growing_lag_suggests_accept_out_of_sync():
     world = World(
-        replace(WORLDS["KRaft"], brokers=(BROKER,) * 3, plan_size=1, unhealthy_time_limit_s=LIMIT_S)
+        replace(
+            WORLDS["KRaft"], brokers=(BROKER,) * 3, plan_size=1, unhealthy_time_limit_s=TIME_LIMIT_S
+        )
     )
-    world.background.at = lambda at: [
-        BackgroundPartition("big", (1, 2, 3), (3,), lag=round(100 * at))
+    world.background.at = lambda now: [
+        BackgroundPartition("big", assigned=(1, 2, 3), out_of_sync=(3,), lag=round(100 * now))
     ]
+
     assert world.run().exit_code == 3
-    (ending,) = with_code(world.console.errors, "cluster-not-healthy")
-    assert "falling behind" in ending and "--accept-out-of-sync" in ending
+    (final_error,) = errors_with(world, "cluster-not-healthy")
+    assert "falling behind" in final_error
+    assert "--accept-out-of-sync" in final_error
 
 
-@pytest.mark.parametrize(("broker_id", "notes"), [("1", 1), ("4", 0)])
-def test_the_plan_lists_leftover_throttles_on_the_topics_of_its_brokers(broker_id, notes):
+@pytest.mark.parametrize(("broker_id", "expected_count"), [("1", 1), ("4", 0)])
+def test_the_plan_lists_leftover_throttles_on_the_topics_of_its_brokers(broker_id, expected_count):
     world = CliWorld(replace(WORLDS["KRaft"], brokers=(BROKER,) * 4))
-    world.background.at = lambda _at: [BackgroundPartition("big", (1, 2, 3))]
+    world.background.at = lambda _now: [BackgroundPartition("big", assigned=(1, 2, 3))]
     world.registry.client.throttled = {"big": (FOLLOWER_THROTTLE,)}
+
     assert world.run_cli("--broker-ids", broker_id).exit_code == 0
-    lines = with_code(world.console.lines, "replication-throttled")
-    assert [REMOVAL in line for line in lines] == [True] * notes
+    lines = world.lines_with("replication-throttled")
+    assert len(lines) == expected_count
+    assert all(REMOVE_THROTTLE_ARGUMENTS in line for line in lines)

@@ -12,48 +12,51 @@ from kafka_rolling_restart.registry.group_lock import GroupLock
 from tests.support.fakes.groups import LockCluster
 
 ROUNDS = int(os.environ.get("KRR_EXAMPLES", "200"))
-PATIENCE_S = 60.0  # how long to wait for each thread, in real time
+JOIN_TIMEOUT_S = 60.0  # how long to wait for each thread, in real time
 
 
-class Taker:
+class LockContender:
     """A run that tries to acquire the lock in its own thread, and records the result."""
 
-    def __init__(self, lock: GroupLock, later: float) -> None:
+    def __init__(self, lock: GroupLock, delay_s: float) -> None:
         self.lock = lock
-        self.held = False
-        self.refused: LockHeld | None = None
-        self.thread = threading.Thread(target=self._run, args=(later,))
+        self.has_lock = False
+        self.error: LockHeld | None = None
+        self.thread = threading.Thread(target=self._run, args=(delay_s,))
 
-    def _run(self, later: float) -> None:
-        time.sleep(later)
+    def _run(self, delay_s: float) -> None:
+        time.sleep(delay_s)
         try:
             self.lock.take()
-            self.held = True
+            self.has_lock = True
         except LockHeld as error:
-            self.refused = error
+            self.error = error
 
 
-@pytest.mark.parametrize(("takers", "rounds"), [(2, ROUNDS), (5, ROUNDS // 3)])
-def test_exactly_one_of_several_concurrent_runs_gets_the_lock(takers: int, rounds: int) -> None:
-    dice = random.Random(16)
+@pytest.mark.parametrize(("contender_count", "rounds"), [(2, ROUNDS), (5, ROUNDS // 3)])
+def test_exactly_one_of_several_concurrent_runs_gets_the_lock(
+    contender_count: int, rounds: int
+) -> None:
+    rng = random.Random(16)
     for _ in range(rounds):
-        cluster = LockCluster(delay=lambda: time.sleep(dice.choice((0, 0, 0.0005, 0.002))))
-        runs = [
-            Taker(
-                cluster.lock(f"user{one}", f"2026-01-01T10:00:0{dice.randrange(3)}+00:00"),
-                dice.choice((0, 0, 0.001, 0.004)),
-            )
-            for one in range(takers)
-        ]
-        for run in runs:
-            run.thread.start()
-        for run in runs:
-            run.thread.join(PATIENCE_S)
-        held = [run for run in runs if run.held]
-        refused = [str(run.refused) for run in runs if run.refused]
-        assert (len(held), len(refused)) == (1, takers - 1)
-        assert held[0].lock.ensure_held() is False
+        cluster = LockCluster(delay=lambda: time.sleep(rng.choice((0, 0, 0.0005, 0.002))))
+        contenders = []
+        for index in range(contender_count):
+            started_at = f"2026-01-01T10:00:0{rng.randrange(3)}+00:00"
+            lock = cluster.lock(f"user{index}", since=started_at)
+            contenders.append(LockContender(lock, delay_s=rng.choice((0, 0, 0.001, 0.004))))
+        for contender in contenders:
+            contender.thread.start()
+        for contender in contenders:
+            contender.thread.join(JOIN_TIMEOUT_S)
+
+        winners = [contender for contender in contenders if contender.has_lock]
+        errors = [str(contender.error) for contender in contenders if contender.error]
+        assert len(winners) == 1
+        assert len(errors) == contender_count - 1
+        assert winners[0].lock.ensure_held() is False  # the lock did not have to be reacquired
         assert len(cluster.groups.members) == 1
-        # On a heavily loaded machine, the group may keep rebalancing until the attempt times out.
-        assert all(" on h" in text or "still rebalancing" in text for text in refused)
+        # Each error identifies the holder ("<user> on h"). On a heavily loaded machine, the group
+        # may instead keep rebalancing until the attempt times out.
+        assert all(" on h" in error or "still rebalancing" in error for error in errors)
         cluster.close()

@@ -1,6 +1,6 @@
-"""Check the promises against random fault schedules.
+"""Check the invariants against random fault schedules.
 
-By default, each world (a kind of simulated cluster) runs the same seeded sample every time, so that
+By default, each kind of simulated cluster runs the same seeded sample every time, so that
 a change does not fail because of an unrelated, older bug.
 ``KRR_EXAMPLES=5000 tests/run -e properties`` runs that many new schedules instead.
 """
@@ -30,53 +30,58 @@ from tests.support.worlds.random_schedules import (
 )
 
 
-# One xdist group per world, so that each world is simulated only once and worlds run in parallel.
+# Each kind of cluster has its own xdist group, so that it is simulated only once, in parallel with
+# the other kinds.
 @pytest.fixture(
     scope="module",
     params=[
-        pytest.param(one, marks=pytest.mark.xdist_group(one)) for one in SCHEDULES_BY_CLUSTER_KIND
+        pytest.param(kind, marks=pytest.mark.xdist_group(kind))
+        for kind in SCHEDULES_BY_CLUSTER_KIND
     ],
 )
-def world(request: pytest.FixtureRequest) -> str:
+def cluster_kind(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
 @pytest.fixture(scope="module")
-def broken(world: str) -> dict[str, Schedule]:
-    """Run each schedule once, and return a counterexample for each broken promise."""
-    stories = (
-        (one, SimulatedRun(one))
-        for one in sample_schedules(
-            SCHEDULES_BY_CLUSTER_KIND[world], simulation_settings.max_examples
-        )
-    )
-    return {
-        promise.__name__: schedule
-        for schedule, story in stories
-        for promise in INVARIANTS
-        if not invariant_holds(promise, story)
-    }
+def counterexamples(cluster_kind: str) -> dict[str, Schedule]:
+    """Run each schedule once, and return a counterexample for each broken invariant."""
+    strategy = SCHEDULES_BY_CLUSTER_KIND[cluster_kind]
+    schedules_by_invariant = {}
+    for schedule in sample_schedules(strategy, simulation_settings.max_examples):
+        run = SimulatedRun(schedule)
+        for invariant in INVARIANTS:
+            if not invariant_holds(invariant, run):
+                schedules_by_invariant[invariant.__name__] = schedule
+    return schedules_by_invariant
 
 
-@pytest.mark.parametrize("promise", INVARIANTS, ids=lambda promise: promise.__name__)
-def test_promise_holds_under_random_faults(
-    promise: Callable[[SimulatedRun], None], world: str, broken: dict[str, Schedule]
+@pytest.mark.parametrize("invariant", INVARIANTS, ids=lambda invariant: invariant.__name__)
+def test_invariant_holds_under_random_faults(
+    invariant: Callable[[SimulatedRun], None],
+    cluster_kind: str,
+    counterexamples: dict[str, Schedule],
 ) -> None:
-    if promise.__name__ in broken:
-        schedule = shrunk(promise, broken[promise.__name__], SCHEDULES_BY_CLUSTER_KIND[world])
-        story = SimulatedRun(schedule)
-        print(schedule, *story.world.console.lines, sep="\n")
-        promise(story)
+    """If a sampled schedule violated the invariant, shrink it and fail with its output."""
+    if invariant.__name__ in counterexamples:
+        schedule = shrink(
+            invariant, counterexamples[invariant.__name__], SCHEDULES_BY_CLUSTER_KIND[cluster_kind]
+        )
+        run = SimulatedRun(schedule)
+        print(schedule, *run.world.console.lines, sep="\n")
+        invariant(run)
 
 
-def shrunk(
-    promise: Callable[[SimulatedRun], None], schedule: Schedule, drawn: SearchStrategy[Schedule]
+def shrink(
+    invariant: Callable[[SimulatedRun], None],
+    schedule: Schedule,
+    strategy: SearchStrategy[Schedule],
 ) -> Schedule:
-    """Return a smaller schedule that breaks the promise, or ``schedule`` if none is found."""
+    """Return a smaller schedule that breaks the invariant, or ``schedule`` if none is found."""
     with suppress(NoSuchExample):
         return find(
-            drawn,
-            lambda smaller: not invariant_holds(promise, SimulatedRun(smaller)),
+            strategy,
+            lambda candidate: not invariant_holds(invariant, SimulatedRun(candidate)),
             settings=settings(
                 simulation_settings, max_examples=3 * simulation_settings.max_examples
             ),
@@ -88,14 +93,14 @@ def shrunk(
 @seed(SEED)
 @settings(simulation_settings, max_examples=EXAMPLES or DEFAULT_EXAMPLES)
 @given(BENIGN_SCHEDULES)
-def test_the_first_signal_never_leaves_a_broker_down_where_starts_work(schedule: Schedule) -> None:
-    story = SimulatedRun(schedule)
-    assert story.result.eventually_up == {server.id for server in story.world.servers}
+def test_one_signal_leaves_no_broker_down_if_start_commands_work(schedule: Schedule) -> None:
+    run = SimulatedRun(schedule)
+    assert run.result.eventually_up == {server.id for server in run.world.servers}
 
 
 @seed(SEED)
 @settings(simulation_settings, max_examples=EXAMPLES or DEFAULT_EXAMPLES)
 @given(KILLED_SCHEDULES)
 def test_a_kill_at_any_moment_never_leaves_a_broker_down(schedule: Schedule) -> None:
-    story = SimulatedRun(schedule)
-    assert story.result.eventually_up == {server.id for server in story.world.servers}
+    run = SimulatedRun(schedule)
+    assert run.result.eventually_up == {server.id for server in run.world.servers}

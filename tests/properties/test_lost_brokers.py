@@ -15,16 +15,18 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
+from tests.support.worlds.schedules import HEALTHY_BROKER
 
-SOUND = BrokerBehaviour()
-WORLDS = pytest.mark.parametrize(
-    "cluster", [Schedule(), Schedule(registry=KRAFT), Schedule(uses_exporters=True)], ids=repr
+each_cluster_kind = pytest.mark.parametrize(
+    "cluster",
+    [Schedule(), Schedule(registry=KRAFT), Schedule(uses_exporters=True)],
+    ids=["ZooKeeper", "KRaft", "ZooKeeper with exporters"],
 )
 
 
-@WORLDS
+@each_cluster_kind
 @pytest.mark.parametrize(
-    "nature",
+    "behaviour",
     [
         BrokerBehaviour(crashes_after_s=(2.0,) * 99),
         BrokerBehaviour(crashes_after_s=(2.0,) * 99, restarts_on_crash=True),
@@ -36,81 +38,117 @@ WORLDS = pytest.mark.parametrize(
         ),
         BrokerBehaviour(start_attempts=(CommandBehaviour(takes_effect=False, exit_code=1),) * 99),
     ],
-    ids=["exits", "crash loop", "exits unseen", "start fails"],
+    ids=["exits", "crash loop", "exits before it is observed", "start fails"],
 )
-def test_a_failed_start_ends_at_once_if_kafka_rejects_the_configuration(cluster, nature):
-    natures = (replace(nature, config_error="No security protocol defined"), SOUND)
+def test_failed_start_is_not_retried_if_kafka_rejects_the_configuration(cluster, behaviour):
+    behaviours = (replace(behaviour, config_error="No security protocol defined"), HEALTHY_BROKER)
     world = World(
         replace(
             cluster,
-            brokers=natures,
+            brokers=behaviours,
             unhealthy_time_limit_s=600.0,
             post_stop=TaskBehaviour(on_host=True),
         )
     )
-    end, ending = world.run(), world.ending
-    assert (end.exit_code, ending.code) == (5, "broker-cannot-start")
+
+    result = world.run()
+
+    ending = world.ending
+
+    assert result.exit_code == 5
+    assert ending.code == "broker-cannot-start"
     assert "Kafka rejects its configuration: No security protocol defined" in ending.message
-    assert len(world.starts) == 1 and end.at - world.starts[0].at < 20
+    assert len(world.starts) == 1
+    assert result.at - world.starts[0].at < 20
 
 
 def test_a_harmless_sudo_warning_is_not_quoted_as_the_cause():
-    useless = CommandBehaviour(takes_effect=False, stderr="sudo: unable to resolve host vm")
-    world = World(Schedule((BrokerBehaviour(start_attempts=(useless,) * 99), SOUND)))
+    ineffective_start = CommandBehaviour(
+        takes_effect=False, stderr="sudo: unable to resolve host vm"
+    )
+    world = World(
+        Schedule(
+            brokers=(BrokerBehaviour(start_attempts=(ineffective_start,) * 99), HEALTHY_BROKER)
+        )
+    )
+
     assert world.run().exit_code == 5
     assert "unable to resolve" not in world.output
 
 
-def test_two_names_of_one_machine_are_never_in_one_batch():
+def test_brokers_on_one_machine_are_never_batched_even_with_different_host_names():
     schedule = Schedule(
-        (SOUND,) * 4, registry=KRAFT, max_unavailable=2, replication_factor=2, nodes_on_first_host=3
+        brokers=(HEALTHY_BROKER,) * 4,
+        registry=KRAFT,
+        max_unavailable=2,
+        replication_factor=2,
+        nodes_on_first_host=3,
     )
     world = World(replace(schedule, share_host_name=False))
+
     assert world.run().exit_code == 0
-    assert all(len({1, 2, 3} & {node.id for node in batch}) <= 1 for batch in world.batches)
+    ids_on_shared_machine = {1, 2, 3}
+    for batch in world.batches:
+        assert len(ids_on_shared_machine & {node.id for node in batch}) <= 1
 
 
-@pytest.mark.parametrize("outage_at", [1.0, 2.5])
-@pytest.mark.parametrize("exits_after", [62.0, 70.0, 80.0])
-def test_the_guard_stays_until_the_broker_has_joined_the_cluster(outage_at, exits_after):
+@pytest.mark.parametrize("outage_delay_s", [1.0, 2.5])
+@pytest.mark.parametrize("registration_timeout_s", [62.0, 70.0, 80.0])
+def test_the_guard_stays_until_the_broker_has_joined_the_cluster(
+    outage_delay_s, registration_timeout_s
+):
     """Kafka exits if it cannot register within initial.broker.registration.timeout.ms."""
-    outage = Fault(FaultKind.QUORUM_LOST, after_stop=1, delay_s=outage_at, duration_s=900.0)
+    outage = Fault(FaultKind.QUORUM_LOST, after_stop=1, delay_s=outage_delay_s, duration_s=900.0)
     world = World(
-        Schedule((SOUND,) * 3, registry=KRAFT, unhealthy_time_limit_s=600.0, faults=(outage,))
+        Schedule(
+            brokers=(HEALTHY_BROKER,) * 3,
+            registry=KRAFT,
+            unhealthy_time_limit_s=600.0,
+            faults=(outage,),
+        )
     )
-    broker, launch = world.servers[0], world.servers[0].launch
+    broker = world.servers[0]
+    original_launch = world.servers[0].launch
 
-    def exit_unless_registered(life):
-        if life.registered_at is None and world.is_registry_down:
-            broker.crash(life)
+    def exit_unless_registered(jvm):
+        if jvm.registered_at is None and world.is_registry_down:
+            broker.crash(jvm)
 
-    def launch_and_give_up():
-        launch()
-        life = broker.jvm
-        world.clock.call_later(exits_after, lambda: exit_unless_registered(life))
+    def launch_with_registration_timeout():
+        original_launch()
+        jvm = broker.jvm
+        world.clock.call_later(registration_timeout_s, lambda: exit_unless_registered(jvm))
 
-    broker.launch = launch_and_give_up
+    broker.launch = launch_with_registration_timeout
+
     assert world.run().exit_code == 5
     world.clock.sleep(600)
     assert broker.registered
 
 
-@WORLDS
-def test_a_broker_that_outlasts_the_stop_of_openrc_is_started(cluster):
-    slow = BrokerBehaviour(
+@each_cluster_kind
+def test_broker_is_started_after_openrc_times_out_on_stopping_it(cluster):
+    slow_broker = BrokerBehaviour(
         exits_after_s=8.0,
         uses_openrc=True,
         stop=CommandBehaviour(exits_after_s=5.0, takes_effect=True, exit_code=1),
     )
-    world = World(replace(cluster, brokers=(slow, SOUND)))
+    world = World(replace(cluster, brokers=(slow_broker, HEALTHY_BROKER)))
+
     assert world.run().exit_code == 0
     assert world.roll.progress.records[0].down_s < 20
 
 
-@pytest.mark.parametrize("exporters", [False, True])
-def test_a_broker_whose_metrics_never_come_back_is_not_reported_as_down(exporters):
-    proxy_dies = Fault(FaultKind.PROXY_DOWN, after_stop=1, delay_s=2.0, duration_s=FOREVER)
-    world = World(Schedule(uses_exporters=exporters, faults=(proxy_dies,)))
-    end, ending = world.run(), world.ending
-    assert (end.exit_code, ending.code, ending.commands) == (4, "no-metrics", ("resume 2",))
+@pytest.mark.parametrize("uses_exporters", [False, True])
+def test_a_broker_whose_metrics_never_come_back_is_not_reported_as_down(uses_exporters):
+    metrics_outage = Fault(FaultKind.PROXY_DOWN, after_stop=1, delay_s=2.0, duration_s=FOREVER)
+    world = World(Schedule(uses_exporters=uses_exporters, faults=(metrics_outage,)))
+
+    result = world.run()
+
+    ending = world.ending
+
+    assert result.exit_code == 4
+    assert ending.code == "no-metrics"
+    assert ending.commands == ("resume 2",)
     assert "is running and registered again, but its metrics are missing" in ending.message

@@ -1,17 +1,17 @@
-"""Tests of the oracle: a faulty tool breaks a promise, and time under min ISR is measured."""
+"""Tests of the oracle: a faulty tool breaks an invariant, and time under min ISR is measured."""
 
 from dataclasses import replace
 
 import pytest
 
 from kafka_rolling_restart.roll.gate import run_checks
-from tests.properties.allowed_failures import somebody_else_was_at_work
+from tests.properties.allowed_failures import had_outside_interference
 from tests.properties.invariants import (
     INVARIANTS,
     SimulatedRun,
-    finishes_unless_it_has_an_excuse,
+    fails_only_for_an_allowed_reason,
     invariant_holds,
-    stops_only_on_recent_news,
+    stops_only_after_recent_checks,
 )
 from tests.simulation.background_load import BackgroundPartition
 from tests.simulation.min_isr import under_min_isr_s
@@ -25,32 +25,39 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.world import World
 
-THREE_BROKERS = Schedule((BrokerBehaviour(),) * 3, registry=KRAFT, plan_size=1)
-each_long_pause = pytest.mark.parametrize("seconds", [120.0, 900.0])
+THREE_BROKERS = Schedule(brokers=(BrokerBehaviour(),) * 3, registry=KRAFT, plan_size=1)
+each_long_pause = pytest.mark.parametrize("pause_s", [120.0, 900.0])
 
 
-def held_up(seconds: float) -> Schedule:
+def schedule_with_blocked_report_write(pause_s: float) -> Schedule:
     return replace(
-        THREE_BROKERS, faults=(Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=seconds),)
+        THREE_BROKERS, faults=(Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=pause_s),)
     )
 
 
 @each_long_pause
-def test_the_tool_keeps_its_promises_after_a_long_pause(seconds: float) -> None:
-    story = SimulatedRun(held_up(seconds))
-    assert story.result.exit_code == 0
-    assert [promise.__name__ for promise in INVARIANTS if not invariant_holds(promise, story)] == []
+def test_all_invariants_hold_after_a_long_pause(pause_s: float) -> None:
+    run = SimulatedRun(schedule_with_blocked_report_write(pause_s))
+
+    assert run.result.exit_code == 0
+    assert [
+        invariant.__name__ for invariant in INVARIANTS if not invariant_holds(invariant, run)
+    ] == []
 
 
 @each_long_pause
-def test_a_long_pause_does_not_excuse_a_stop_on_an_old_health_check(
-    seconds: float, monkeypatch: pytest.MonkeyPatch
+def test_stop_on_a_stale_check_violates_an_invariant_even_after_a_long_pause(
+    pause_s: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # Simulate a faulty tool that never repeats a stale health check.
     monkeypatch.setattr(run_checks, "renew_health", lambda *_arguments: False)
-    assert not invariant_holds(stops_only_on_recent_news, SimulatedRun(held_up(seconds)))
+
+    run = SimulatedRun(schedule_with_blocked_report_write(pause_s))
+
+    assert not invariant_holds(stops_only_after_recent_checks, run)
 
 
-def with_start(start: Fault) -> SimulatedRun:
+def run_with_external_start(start: Fault) -> SimulatedRun:
     """Run a roll in which a task keeps broker 1 down for 100 s, and another user sends a start."""
     schedule = replace(
         THREE_BROKERS,
@@ -69,32 +76,38 @@ def with_start(start: Fault) -> SimulatedRun:
     ],
     ids=["the broker is running", "the start is never sent"],
 )
-def test_a_start_that_launches_nothing_does_not_excuse_an_abort(start: Fault) -> None:
-    story = with_start(start)
-    assert story.result.exit_code == 0
-    story.result.exit_code = 4  # simulate a tool that gives up for no reason
-    assert not invariant_holds(finishes_unless_it_has_an_excuse, story)
+def test_abort_is_not_allowed_after_an_external_start_that_launches_nothing(start: Fault) -> None:
+    run = run_with_external_start(start)
+
+    assert run.result.exit_code == 0
+    run.result.exit_code = 4  # simulate a tool that gives up for no reason
+    assert not invariant_holds(fails_only_for_an_allowed_reason, run)
 
 
-def test_external_start_during_a_task_excuses_an_abort() -> None:
-    assert somebody_else_was_at_work(
-        with_start(Fault(FaultKind.STARTED_EXTERNALLY, node_index=0, after_stop=1, delay_s=50.0))
-    )
+def test_external_start_during_a_task_is_outside_interference() -> None:
+    start = Fault(FaultKind.STARTED_EXTERNALLY, node_index=0, after_stop=1, delay_s=50.0)
+
+    run = run_with_external_start(start)
+
+    assert had_outside_interference(run)
 
 
-def test_a_calm_roll_is_never_under_min_isr() -> None:
+def test_roll_without_faults_is_never_under_min_isr() -> None:
     world = World(replace(THREE_BROKERS, plan_size=3))
+
     assert world.run().exit_code == 0
     assert under_min_isr_s(world) == 0
 
 
 @pytest.mark.parametrize("is_background", [False, True])
-def test_a_second_replica_out_of_the_isr_is_time_under_min_isr(is_background: bool) -> None:
+def test_time_with_two_replicas_out_of_sync_is_measured_as_under_min_isr(
+    is_background: bool,
+) -> None:
     world = World(THREE_BROKERS)
     if is_background:
         world.background.at = lambda moment: [  # type: ignore[method-assign]
             BackgroundPartition(
-                "slow", (1, 2, 3), out_of_sync=(2,) if moment < world.began + 20 else ()
+                "slow", assigned=(1, 2, 3), out_of_sync=(2,) if moment < world.began + 20 else ()
             )
         ]
     else:
@@ -102,4 +115,5 @@ def test_a_second_replica_out_of_the_isr_is_time_under_min_isr(is_background: bo
     world.nodes[0].fall_out_of_sync(60.0)
     world.record_state()
     world.clock.sleep(100.0)
+
     assert under_min_isr_s(world) == pytest.approx(20.0, abs=0.5)

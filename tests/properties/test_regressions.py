@@ -1,8 +1,7 @@
 """Minimal counterexamples from past bugs, and schedules that random generation rarely produces."""
 
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any
 
 import pytest
 
@@ -38,15 +37,13 @@ SLOW_HOSTS = Schedule(
     controllers=(BrokerBehaviour(process_search_s=8.0),) * 3,
     election_s=1.0,
 )
-CRASHES = BrokerBehaviour(
-    crashes_after_s=(20.0,) * 20, restarts_on_crash=True
-)  # a crash loop after the restart
+CRASH_LOOP = BrokerBehaviour(crashes_after_s=(20.0,) * 20, restarts_on_crash=True)
 # The first start exits with code 0 but does nothing.
-LOST_START = BrokerBehaviour(start_attempts=(CommandBehaviour(takes_effect=False),))
-kraft = partial(Schedule, registry=KRAFT)
-after_stop = partial(Fault, after_stop=1)
+FIRST_START_HAS_NO_EFFECT = BrokerBehaviour(start_attempts=(CommandBehaviour(takes_effect=False),))
+kraft_schedule = partial(Schedule, registry=KRAFT)
+fault_after_first_stop = partial(Fault, after_stop=1)
 
-STOPPED_BY_OTHERS = kraft(
+STOPPED_EXTERNALLY = kraft_schedule(
     brokers=(BrokerBehaviour(unregisters_after_s=20.0), HEALTHY_BROKER),
     election_s=1.0,
     faults=(
@@ -56,7 +53,7 @@ STOPPED_BY_OTHERS = kraft(
     controllers_first=False,
 )
 LONG_TASKS = replace(FOUR_BROKERS_IN_PAIRS, post_stop=TaskBehaviour(duration_s=100.0))
-STARTS_LATE = replace(
+FAILED_START_AFTER_LONG_TASK = replace(
     LONG_TASKS,
     brokers=(
         BrokerBehaviour(start_attempts=(CommandBehaviour(takes_effect=False, exit_code=1),)),
@@ -65,15 +62,16 @@ STARTS_LATE = replace(
         HEALTHY_BROKER,
     ),
 )
-START_IS_CUT = replace(
-    LONG_TASKS, faults=(after_stop(FaultKind.SSH_REFUSED, delay_s=100.0, duration_s=10.0),)
+SSH_OUTAGE_AFTER_LONG_TASK = replace(
+    LONG_TASKS,
+    faults=(fault_after_first_stop(FaultKind.SSH_REFUSED, delay_s=100.0, duration_s=10.0),),
 )
-RESTARTED_BY_OTHERS = Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
-LOCK_AND_BROKER = (
-    after_stop(FaultKind.LOCK_SESSION_EXPIRES, delay_s=8.0),
-    after_stop(FaultKind.RESTARTED_EXTERNALLY, 2, delay_s=9.0),
+EXTERNAL_RESTART = Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
+LOCK_LOSS_AND_EXTERNAL_RESTART = (
+    fault_after_first_stop(FaultKind.LOCK_SESSION_EXPIRES, delay_s=8.0),
+    fault_after_first_stop(FaultKind.RESTARTED_EXTERNALLY, node_index=2, delay_s=9.0),
 )
-NEEDS_RESTART = replace(
+BROKER_3_STUCK_OUT_OF_SYNC = replace(
     FOUR_BROKERS_IN_PAIRS,
     registry=KRAFT,
     replication_factor=3,
@@ -82,16 +80,16 @@ NEEDS_RESTART = replace(
 )
 
 
-def stopped_again(combined: bool, place: int) -> Schedule:
+def stopped_again(combined: bool, node_index: int) -> Schedule:
     """Return a schedule in which another user stops a restarted broker just as a signal arrives."""
-    return kraft(
+    return kraft_schedule(
         brokers=(BrokerBehaviour(coordinator_load_s=4.0),) * 3,
         check_interval_s=2.0,
         election_s=1.0,
         faults=(
             Fault(
                 FaultKind.RESTARTED_EXTERNALLY,
-                node_index=place,
+                node_index=node_index,
                 after_stop=2,
                 delay_s=12.0,
                 duration_s=20.0,
@@ -104,55 +102,89 @@ def stopped_again(combined: bool, place: int) -> Schedule:
     )
 
 
-# Each entry has a schedule and its expected outcome, in the format of tests/lab/matrix.py:
-# `exit code:stopped brokers, in order:brokers that stay down`.
-SCHEDULES = {
-    "a restarted broker that was killed a moment ago is not said to be back": (
+def assert_invariants(run: SimulatedRun) -> None:
+    for invariant in INVARIANTS:
+        invariant(run)
+
+
+@dataclass(frozen=True)
+class OutcomeCase:
+    """A schedule and its expected outcome."""
+
+    schedule: Schedule
+    exit_code: int
+    stopped_ids: list[int]  # in the order of the stops
+    down_ids: list[int] = field(default_factory=list)  # the brokers that stay down after the run
+
+
+OUTCOME_CASES = {
+    "restarted broker that has just crashed is reported as down": OutcomeCase(
         Schedule(
-            faults=(after_stop(FaultKind.CRASHES, delay_s=12.0),),
+            faults=(fault_after_first_stop(FaultKind.CRASHES, delay_s=12.0),),
             signals=(Signal(after_stop=1, delay_s=14.0),),
         ),
-        "5:1:1",
+        exit_code=5,
+        stopped_ids=[1],
+        down_ids=[1],
     ),
-    "nor one for which only its proxy answers, which pretends to forget": (
+    "crashed broker is reported as down although its proxy serves stale metrics": OutcomeCase(
         Schedule(
             check_count=3,
             faults=(
-                after_stop(FaultKind.PROXY_STALE, delay_s=12.0, duration_s=90.0),
-                after_stop(FaultKind.CRASHES, delay_s=13.0),
-                after_stop(FaultKind.REGISTRY_UNREACHABLE, delay_s=13.0, duration_s=90.0),
+                fault_after_first_stop(FaultKind.PROXY_STALE, delay_s=12.0, duration_s=90.0),
+                fault_after_first_stop(FaultKind.CRASHES, delay_s=13.0),
+                fault_after_first_stop(
+                    FaultKind.REGISTRY_UNREACHABLE, delay_s=13.0, duration_s=90.0
+                ),
             ),
             signals=(Signal(after_stop=1, delay_s=19.0),),
         ),
-        "5:1:1",
+        exit_code=5,
+        stopped_ids=[1],
+        down_ids=[1],
     ),
-    "nor one for which only its proxy answers, which may not be emptied": (
+    "crashed broker is reported as down although its proxy's cache cannot be cleared": OutcomeCase(
         Schedule(
             brokers=(BrokerBehaviour(metrics_cache_s=20.0), HEALTHY_BROKER),
             check_count=3,
             faults=(
-                after_stop(FaultKind.CRASHES, delay_s=28.0),
-                after_stop(FaultKind.REGISTRY_UNREACHABLE, delay_s=29.0, duration_s=90.0),
+                fault_after_first_stop(FaultKind.CRASHES, delay_s=28.0),
+                fault_after_first_stop(
+                    FaultKind.REGISTRY_UNREACHABLE, delay_s=29.0, duration_s=90.0
+                ),
             ),
             signals=(Signal(after_stop=1, delay_s=30.0),),
         ),
-        "5:1:1",
+        exit_code=5,
+        stopped_ids=[1],
+        down_ids=[1],
     ),
-    "nor a broker that somebody else is stopping": (stopped_again(False, 0), "5:1,2"),
-    "nor a second one": (stopped_again(False, 1), "5:1,2"),
-    "nor a voter that somebody else is stopping": (stopped_again(True, 1), "5:2,3"),
-    "nor a second voter": (stopped_again(True, 2), "5:2,3"),
-    "nor one whose graceful stop waits for another that lags": (
-        kraft(
+    "first restarted broker is reported as down while another user stops it": OutcomeCase(
+        stopped_again(combined=False, node_index=0), exit_code=5, stopped_ids=[1, 2]
+    ),
+    "second restarted broker is reported as down while another user stops it": OutcomeCase(
+        stopped_again(combined=False, node_index=1), exit_code=5, stopped_ids=[1, 2]
+    ),
+    "first restarted voter is reported as down while another user stops it": OutcomeCase(
+        stopped_again(combined=True, node_index=1), exit_code=5, stopped_ids=[2, 3]
+    ),
+    "second restarted voter is reported as down while another user stops it": OutcomeCase(
+        stopped_again(combined=True, node_index=2), exit_code=5, stopped_ids=[2, 3]
+    ),
+    "broker whose controlled shutdown waits for a lagging broker is reported as down": OutcomeCase(
+        kraft_schedule(
             brokers=(HEALTHY_BROKER,) * 3,
             unhealthy_time_limit_s=150.0,
             faults=(
-                after_stop(FaultKind.METADATA_LAGS, node_index=2, delay_s=0.1, duration_s=900.0),
+                fault_after_first_stop(
+                    FaultKind.METADATA_LAGS, node_index=2, delay_s=0.1, duration_s=900.0
+                ),
             ),
         ),
-        "5:1",
+        exit_code=5,
+        stopped_ids=[1],
     ),
-    "nor one that went down while others of its batch were in hand": (
+    "broker that went down while the rest of its batch restarted is reported as down": OutcomeCase(
         # Broker 1 is still running at the time limit of 60 s. Its stop takes effect after 80 s.
         Schedule(
             brokers=(
@@ -162,22 +194,26 @@ SCHEDULES = {
             ),
             max_unavailable=2,
         ),
-        "5:2,1:1",
+        exit_code=5,
+        stopped_ids=[2, 1],
+        down_ids=[1],
     ),
-    "nor one that died while the quorum did not answer the last question": (
-        kraft(
+    "broker that crashed while the last quorum request hung is reported as down": OutcomeCase(
+        kraft_schedule(
             brokers=(HEALTHY_BROKER,) * 3,
             check_count=3,
             faults=(
-                after_stop(FaultKind.QUORUM_LOST, delay_s=8.0, duration_s=900.0),
-                after_stop(FaultKind.CRASHES, delay_s=14.0),
+                fault_after_first_stop(FaultKind.QUORUM_LOST, delay_s=8.0, duration_s=900.0),
+                fault_after_first_stop(FaultKind.CRASHES, delay_s=14.0),
             ),
             signals=(Signal(after_stop=1, delay_s=13.0),),
         ),
-        "5:1:1",
+        exit_code=5,
+        stopped_ids=[1],
+        down_ids=[1],
     ),
-    "nor one that the start command ends which was to undo its stop": (
-        kraft(
+    "broker that is killed by the start meant to undo its stop is reported as down": OutcomeCase(
+        kraft_schedule(
             brokers=(
                 BrokerBehaviour(
                     stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=OTHER_NODE),
@@ -192,79 +228,88 @@ SCHEDULES = {
             ),
             nodes_on_first_host=2,
         ),
-        "5:1",
+        exit_code=5,
+        stopped_ids=[1],
     ),
-    "nor one that crashes after its restart, and is started by systemd": (
+    "broker in a systemd crash loop is reported as down with JMXProxy": OutcomeCase(
         Schedule(
-            brokers=(CRASHES, HEALTHY_BROKER),
+            brokers=(CRASH_LOOP, HEALTHY_BROKER),
             check_count=3,
             check_interval_s=10.0,
             unhealthy_time_limit_s=150.0,
         ),
-        "5:1",
+        exit_code=5,
+        stopped_ids=[1],
     ),
-    "nor one whose process its host shows": (
+    "broker in a systemd crash loop is reported as down with exporters": OutcomeCase(
         Schedule(
-            brokers=(CRASHES, HEALTHY_BROKER),
+            brokers=(CRASH_LOOP, HEALTHY_BROKER),
             check_count=3,
             check_interval_s=10.0,
             unhealthy_time_limit_s=150.0,
             uses_exporters=True,
         ),
-        "5:1",
+        exit_code=5,
+        stopped_ids=[1],
     ),
-    "nor one in KRaft": (
-        kraft(
-            brokers=(CRASHES, HEALTHY_BROKER, HEALTHY_BROKER),
+    "broker in a systemd crash loop is reported as down with KRaft": OutcomeCase(
+        kraft_schedule(
+            brokers=(CRASH_LOOP, HEALTHY_BROKER, HEALTHY_BROKER),
             check_count=12,
             check_interval_s=10.0,
             unhealthy_time_limit_s=150.0,
         ),
-        "5:1",
+        exit_code=5,
+        stopped_ids=[1],
     ),
-    "a broker that somebody restarted again is not said to be down in a healthy cluster": (
-        kraft(
+    "externally restarted broker is not reported as down in a healthy cluster": OutcomeCase(
+        kraft_schedule(
             brokers=(HEALTHY_BROKER,) * 3,
-            faults=(after_stop(FaultKind.RESTARTED_EXTERNALLY, delay_s=8.0),),
+            faults=(fault_after_first_stop(FaultKind.RESTARTED_EXTERNALLY, delay_s=8.0),),
             signals=(Signal(after_stop=2, delay_s=1.0),),
         ),
-        "143:1,2",
+        exit_code=143,
+        stopped_ids=[1, 2],
     ),
-    "a broker that is fenced for some seconds at the end is not said to be down": (
-        kraft(
-            faults=(after_stop(FaultKind.FENCED, delay_s=12.0, duration_s=5.0),),
+    "broker that is briefly fenced at the end is not reported as down": OutcomeCase(
+        kraft_schedule(
+            faults=(fault_after_first_stop(FaultKind.FENCED, delay_s=12.0, duration_s=5.0),),
             signals=(Signal(after_stop=1, delay_s=13.0),),
         ),
-        "143:1",
+        exit_code=143,
+        stopped_ids=[1],
     ),
-    "a second signal does not wait long for another node that a stop command ended": (
-        kraft(
+    "second signal does not wait long for a node that was stopped by accident": OutcomeCase(
+        kraft_schedule(
             brokers=(
-                BrokerBehaviour(stop=CommandBehaviour(stops_nodes="all"), response_time_s=1.5),
+                BrokerBehaviour(stop=CommandBehaviour(stops_nodes=ALL_NODES), response_time_s=1.5),
                 HEALTHY_BROKER,
             ),
             signals=(Signal(after_stop=1, delay_s=0.75), Signal(after_stop=1, delay_s=4.0)),
             nodes_on_first_host=2,
         ),
-        "5:1",
+        exit_code=5,
+        stopped_ids=[1],
     ),
-    "without threads, a second signal waits until one node after the other has answered": (
+    "without threads, a second signal waits for a sequential check of the nodes": OutcomeCase(
         Schedule(
             brokers=(BrokerBehaviour(response_time_s=12.0),) * 2,
-            faults=(after_stop(FaultKind.THREADS_EXHAUSTED, duration_s=30_000.0),),
+            faults=(fault_after_first_stop(FaultKind.THREADS_EXHAUSTED, duration_s=30_000.0),),
             signals=(Signal(after_stop=1, delay_s=1.0), Signal(after_stop=1, delay_s=50.0)),
             max_unavailable=2,
         ),
-        "143:2",
+        exit_code=143,
+        stopped_ids=[2],
     ),
-    "an old process that is hidden and ends after a minute does not cost its broker": (
+    "broker is restarted although its old process is hidden and exits slowly": OutcomeCase(
         Schedule(
             brokers=(BrokerBehaviour(is_process_visible=False, exits_after_s=50.0), HEALTHY_BROKER),
             unhealthy_time_limit_s=600.0,
         ),
-        "0:1,2",
+        exit_code=0,
+        stopped_ids=[1, 2],
     ),
-    "a lock that was lost while a broker was being restarted during its tasks stops nothing": (
+    "lost lock and an external restart during a pre-stop task abort the run": OutcomeCase(
         Schedule(
             check_count=1,
             faults=(
@@ -273,14 +318,20 @@ SCHEDULES = {
             ),
             pre_stop=TaskBehaviour(duration_s=7.0),
         ),
-        "4",
+        exit_code=4,
+        stopped_ids=[],
     ),
-    "nor does one in ZooKeeper while another broker was being restarted": (
-        Schedule(brokers=(HEALTHY_BROKER,) * 3, faults=LOCK_AND_BROKER),
-        "4:1",
+    "lost lock and an external restart of another broker abort a ZooKeeper run": OutcomeCase(
+        Schedule(brokers=(HEALTHY_BROKER,) * 3, faults=LOCK_LOSS_AND_EXTERNAL_RESTART),
+        exit_code=4,
+        stopped_ids=[1],
     ),
-    "nor does one in KRaft": (kraft(brokers=(HEALTHY_BROKER,) * 3, faults=LOCK_AND_BROKER), "4:1"),
-    "a stop that fails is seen to have changed nothing though sessions were lost": (
+    "lost lock and an external restart of another broker abort a KRaft run": OutcomeCase(
+        kraft_schedule(brokers=(HEALTHY_BROKER,) * 3, faults=LOCK_LOSS_AND_EXTERNAL_RESTART),
+        exit_code=4,
+        stopped_ids=[1],
+    ),
+    "failed stop is recognized as having no effect although all sessions expired": OutcomeCase(
         Schedule(
             brokers=(
                 BrokerBehaviour(
@@ -288,12 +339,13 @@ SCHEDULES = {
                 ),
                 HEALTHY_BROKER,
             ),
-            faults=(after_stop(FaultKind.ALL_SESSIONS_EXPIRE, delay_s=0.5),),
+            faults=(fault_after_first_stop(FaultKind.ALL_SESSIONS_EXPIRE, delay_s=0.5),),
         ),
-        "4:1",
+        exit_code=4,
+        stopped_ids=[1],
     ),
-    "partitions that come back in sync by themselves begin a new row of checks": (
-        kraft(
+    "new streak begins when partitions rejoin the ISR on their own": OutcomeCase(
+        kraft_schedule(
             brokers=(
                 BrokerBehaviour(responds_after_s=8.0, registers_after_s=20.0, catch_up_s=40.0),
                 HEALTHY_BROKER,
@@ -303,20 +355,24 @@ SCHEDULES = {
             faults=(Fault(FaultKind.VOTER_CRASHES, delay_s=2.0, duration_s=10.0),),
             combined=True,
         ),
-        "0:3,2",  # by then, node 2 is the quorum leader
+        exit_code=0,
+        stopped_ids=[3, 2],  # by then, node 2 is the quorum leader
     ),
-    "a broker that somebody else is stopping is not stopped": (STOPPED_BY_OTHERS, "0:2"),
-    "it is stopped once more where its host cannot tell": (
+    "broker that another user is stopping is skipped": OutcomeCase(
+        STOPPED_EXTERNALLY, exit_code=0, stopped_ids=[2]
+    ),
+    "broker is stopped again if its host cannot detect an external stop": OutcomeCase(
         replace(
-            STOPPED_BY_OTHERS,
+            STOPPED_EXTERNALLY,
             brokers=(
-                BrokerBehaviour(unregisters_after_s=20.0, names_threads=False),
+                BrokerBehaviour(unregisters_after_s=20.0, is_shutdown_detectable=False),
                 HEALTHY_BROKER,
             ),
         ),
-        "0:1,2",
+        exit_code=0,
+        stopped_ids=[1, 2],
     ),
-    "a broker that its start command killed is left to its host": (
+    "guard starts a broker that was killed by its own start command": OutcomeCase(
         Schedule(
             brokers=(
                 HEALTHY_BROKER,
@@ -331,15 +387,17 @@ SCHEDULES = {
             ),
             unhealthy_time_limit_s=150.0,
         ),
-        "5:1,2",
+        exit_code=5,
+        stopped_ids=[1, 2],
     ),
-    "a proxy that pretends for hours to forget is refused in bounded time": (
+    "run is refused in bounded time if a proxy serves stale metrics for hours": OutcomeCase(
         Schedule(
             faults=(Fault(FaultKind.PROXY_STALE, node_index=1, delay_s=1.0, duration_s=30_000.0),)
         ),
-        "3",
+        exit_code=3,
+        stopped_ids=[],
     ),
-    "a cluster is not called whole while ZooKeeper is away": (
+    "cluster is not reported as healthy while ZooKeeper is unreachable": OutcomeCase(
         Schedule(
             faults=(
                 Fault(
@@ -347,26 +405,31 @@ SCHEDULES = {
                 ),
             )
         ),
-        "4:1,2",  # the brokers' metrics show that they are up
+        exit_code=4,
+        stopped_ids=[1, 2],  # the brokers' metrics show that they are up
     ),
-    "a broker is started though the quorum is lost while it stops": (
-        kraft(
+    "broker is started although the quorum is lost during its shutdown": OutcomeCase(
+        kraft_schedule(
             unhealthy_time_limit_s=600.0,
-            faults=(after_stop(FaultKind.QUORUM_LOST, delay_s=0.1, duration_s=3000.0),),
+            faults=(fault_after_first_stop(FaultKind.QUORUM_LOST, delay_s=0.1, duration_s=3000.0),),
         ),
-        "5:1:1",
+        exit_code=5,
+        stopped_ids=[1],
+        down_ids=[1],
     ),
-    "a lost start is repeated though the only broker in KRaft mode died meanwhile": (
-        kraft(
+    "ineffective start is retried although the only migrated broker has crashed": OutcomeCase(
+        kraft_schedule(
             migrates=True,
-            brokers=(HEALTHY_BROKER, LOST_START, HEALTHY_BROKER),
+            brokers=(HEALTHY_BROKER, FIRST_START_HAS_NO_EFFECT, HEALTHY_BROKER),
             unhealthy_time_limit_s=300.0,
             faults=(Fault(FaultKind.CRASHES, after_stop=2, delay_s=0.5),),
         ),
-        "5:1,2:1",
+        exit_code=5,
+        stopped_ids=[1, 2],
+        down_ids=[1],
     ),
-    "a broker that catches up is waited for and not restarted for that": (
-        kraft(
+    "broker that is catching up is waited for, and not treated as stuck": OutcomeCase(
+        kraft_schedule(
             brokers=(BrokerBehaviour(catch_up_s=12.0, coordinator_load_s=10.0), HEALTHY_BROKER),
             faults=(
                 Fault(FaultKind.HIDDEN_STALE_METADATA, duration_s=10.0),
@@ -376,11 +439,12 @@ SCHEDULES = {
             migrates=True,
             controllers_first=False,
         ),
-        "0:1,2",
+        exit_code=0,
+        stopped_ids=[1, 2],
     ),
     # The quorum leader reports a dead controller as caught up for a few more seconds.
-    "a controller that just died is not taken for one that still serves": (
-        kraft(
+    "controller that has just exited is not treated as still serving": OutcomeCase(
+        kraft_schedule(
             brokers=(HEALTHY_BROKER,) * 4,
             check_count=3,
             unhealthy_time_limit_s=150.0,
@@ -394,7 +458,7 @@ SCHEDULES = {
                     exits_after_s=25.0,
                     catch_up_s=40.0,
                     process_search_s=0.3,
-                    names_threads=False,
+                    is_shutdown_detectable=False,
                 ),
                 BrokerBehaviour(
                     unregisters_after_s=20.0,
@@ -406,23 +470,31 @@ SCHEDULES = {
             controllers_first=False,
             replication_factor=2,
         ),
-        "0:6,7,5",
+        exit_code=0,
+        stopped_ids=[6, 7, 5],
     ),
-    "tasks of one broker take no start from itself": (
-        replace(STARTS_LATE, max_unavailable=1),
-        "0:1,2,3,4",
+    "failed start is retried after a long task in a sequential roll": OutcomeCase(
+        replace(FAILED_START_AFTER_LONG_TASK, max_unavailable=1),
+        exit_code=0,
+        stopped_ids=[1, 2, 3, 4],
     ),
-    "nor from another": (STARTS_LATE, "0:2,1,4,3"),
-    "a start that was just sent is waited for": (
-        replace(START_IS_CUT, max_unavailable=1),
-        "0:1,2,3,4",
+    "failed start is retried after long tasks in a batch": OutcomeCase(
+        FAILED_START_AFTER_LONG_TASK, exit_code=0, stopped_ids=[2, 1, 4, 3]
     ),
-    "also where tasks of another took long": (START_IS_CUT, "0:2,1,4,3"),
-    "no note is kept of a broker that was left alone in its batch": (
-        replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT, faults=(RESTARTED_BY_OTHERS,)),
-        "0:2,3,4",
+    "start delayed by a long task and an SSH outage is awaited in a sequential roll": OutcomeCase(
+        replace(SSH_OUTAGE_AFTER_LONG_TASK, max_unavailable=1),
+        exit_code=0,
+        stopped_ids=[1, 2, 3, 4],
     ),
-    "a broker is looked at again where the host of another did not answer for long": (
+    "start delayed by a long task and an SSH outage is awaited in a batch": OutcomeCase(
+        SSH_OUTAGE_AFTER_LONG_TASK, exit_code=0, stopped_ids=[2, 1, 4, 3]
+    ),
+    "recovery marker omits a broker that was skipped in its batch": OutcomeCase(
+        replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT, faults=(EXTERNAL_RESTART,)),
+        exit_code=0,
+        stopped_ids=[2, 3, 4],
+    ),
+    "broker is checked again after a long SSH outage on another host of its batch": OutcomeCase(
         replace(
             FOUR_BROKERS_IN_PAIRS,
             registry=KRAFT,
@@ -432,13 +504,15 @@ SCHEDULES = {
                 Fault(FaultKind.RESTARTED_EXTERNALLY, delay_s=21.0),
             ),
         ),
-        "0:2,3,4",
+        exit_code=0,
+        stopped_ids=[2, 3, 4],
     ),
-    "a signal is obeyed once the whole batch is back": (
+    "signal stops the run once the whole batch is back": OutcomeCase(
         replace(FOUR_BROKERS_IN_PAIRS, signals=(Signal(after_stop=1, delay_s=1.0),)),
-        "143:2,1",
+        exit_code=143,
+        stopped_ids=[2, 1],
     ),
-    "one before the controller of a batch is stopped leaves it for another run": (
+    "signal before the controller's stop leaves the controller for another run": OutcomeCase(
         replace(
             FOUR_BROKERS_IN_PAIRS,
             brokers=(
@@ -449,34 +523,41 @@ SCHEDULES = {
             ),
             signals=(Signal(after_stop=1, delay_s=1.0),),
         ),
-        "143:2",
+        exit_code=143,
+        stopped_ids=[2],
     ),
-    "a controller is in hand if the others of its batch were restarted by somebody": (
-        replace(FOUR_BROKERS_IN_PAIRS, faults=(replace(RESTARTED_BY_OTHERS, node_index=1),)),
-        "0:1,3,4",
+    "controller is restarted if the rest of its batch was restarted externally": OutcomeCase(
+        replace(FOUR_BROKERS_IN_PAIRS, faults=(replace(EXTERNAL_RESTART, node_index=1),)),
+        exit_code=0,
+        stopped_ids=[1, 3, 4],
     ),
-    "the controller is restarted behind its neighbour of the same rack": (
+    "controller is stopped after the other broker of its batch": OutcomeCase(
         SIX_BROKERS_THREE_VOTERS,
-        "0:2,5,3,6,4,1",
+        exit_code=0,
+        stopped_ids=[2, 5, 3, 6, 4, 1],
     ),
-    "it is not stopped once a broker has died that its partitions need": (
+    "controller is not stopped after a broker that its partitions need has crashed": OutcomeCase(
         replace(
             SIX_BROKERS_THREE_VOTERS,
             faults=(Fault(FaultKind.CRASHES, node_index=1, after_stop=5, delay_s=0.1),),
         ),
-        "5:2,5,3,6,4:2",
+        exit_code=5,
+        stopped_ids=[2, 5, 3, 6, 4],
+        down_ids=[2],
     ),
     # Brokers 1 and 3 share no partition, but both are voters.
-    "it is not stopped once the quorum needs it": (
+    "controller is not stopped once the quorum needs it": OutcomeCase(
         replace(
             SIX_BROKERS_THREE_VOTERS,
             brokers=(HEALTHY_BROKER,) * 7,
             replication_factor=2,
             faults=(Fault(FaultKind.CRASHES, node_index=2, after_stop=5, delay_s=0.1),),
         ),
-        "5:2,4,3,5,6:3",
+        exit_code=5,
+        stopped_ids=[2, 4, 3, 5, 6],
+        down_ids=[3],
     ),
-    "it is not stopped once a task for another has failed": (
+    "controller is not stopped after a task has failed in its batch": OutcomeCase(
         replace(
             FOUR_BROKERS_IN_PAIRS,
             brokers=(
@@ -488,10 +569,11 @@ SCHEDULES = {
             max_unavailable=3,
             post_stop=TaskBehaviour(fails=True),
         ),
-        "4:2,3",
+        exit_code=4,
+        stopped_ids=[2, 3],
     ),
-    "a broker that ends when the run has given it up is started by its host": (
-        kraft(
+    "guard starts a broker that exits after the run has given up on it": OutcomeCase(
+        kraft_schedule(
             brokers=(
                 BrokerBehaviour(
                     unregisters_after_s=150.0, stops_responding_after_s=0.5, exits_after_s=2.0
@@ -500,14 +582,18 @@ SCHEDULES = {
                 HEALTHY_BROKER,
             )
         ),
-        "5:1",
+        exit_code=5,
+        stopped_ids=[1],
     ),
-    "a broker that only a restart brings back in sync comes first": (NEEDS_RESTART, "0:3,1,2,4"),
-    "also where one is restarted at a time": (
-        replace(NEEDS_RESTART, max_unavailable=1),
-        "0:3,1,2,4",
+    "broker that needs a restart to rejoin the ISR goes first in a batched roll": OutcomeCase(
+        BROKER_3_STUCK_OUT_OF_SYNC, exit_code=0, stopped_ids=[3, 1, 2, 4]
     ),
-    "but not one that stood still for long, and is catching up": (
+    "broker that needs a restart to rejoin the ISR goes first in a sequential roll": OutcomeCase(
+        replace(BROKER_3_STUCK_OUT_OF_SYNC, max_unavailable=1),
+        exit_code=0,
+        stopped_ids=[3, 1, 2, 4],
+    ),
+    "broker that is catching up after a long freeze is not treated as stuck": OutcomeCase(
         Schedule(
             brokers=(BrokerBehaviour(catch_up_s=25.0), HEALTHY_BROKER, HEALTHY_BROKER),
             check_count=3,
@@ -516,17 +602,19 @@ SCHEDULES = {
             replication_factor=3,
             has_usable_listener=True,
         ),
-        "0:1,2,3",
+        exit_code=0,
+        stopped_ids=[1, 2, 3],
     ),
-    "a broker is waited for while its log shows that it recovers": (
-        kraft(
+    "run keeps waiting while log recovery makes progress": OutcomeCase(
+        kraft_schedule(
             brokers=(BrokerBehaviour(log_recovery_s=300.0), HEALTHY_BROKER, HEALTHY_BROKER),
             unhealthy_time_limit_s=60.0,
         ),
-        "0:1,2,3",
+        exit_code=0,
+        stopped_ids=[1, 2, 3],
     ),
-    "a broker that froze while its stop command hit another one was not restarted": (
-        kraft(
+    "broker that froze while its stop hit another node is not treated as restarted": OutcomeCase(
+        kraft_schedule(
             brokers=(
                 BrokerBehaviour(unregisters_after_s=20.0),
                 BrokerBehaviour(
@@ -539,12 +627,17 @@ SCHEDULES = {
             controllers_first=False,
             nodes_on_first_host=3,
             share_host_name=False,
-            faults=(after_stop(FaultKind.FREEZES, node_index=1, delay_s=8.0, duration_s=40.0),),
+            faults=(
+                fault_after_first_stop(
+                    FaultKind.FREEZES, node_index=1, delay_s=8.0, duration_s=40.0
+                ),
+            ),
         ),
-        "4:2",
+        exit_code=4,
+        stopped_ids=[2],
     ),
-    "a controller that dies right after its restart is no other process of its host": (
-        kraft(
+    "controller that crashes after its restart is not mistaken for another process": OutcomeCase(
+        kraft_schedule(
             brokers=(HEALTHY_BROKER,) * 4,
             roles="all",
             unhealthy_time_limit_s=150.0,
@@ -569,49 +662,61 @@ SCHEDULES = {
                 ),
             ),
         ),
-        "0:6,7,5,1,2,3,4",
+        exit_code=0,
+        stopped_ids=[6, 7, 5, 1, 2, 3, 4],
     ),
-    "no stop is sent after a signal that came while the disk was slow": (
-        kraft(
+    "no stop is sent after a signal that arrived during a slow report write": OutcomeCase(
+        kraft_schedule(
             brokers=(HEALTHY_BROKER,) * 3,
             faults=(Fault(FaultKind.REPORT_WRITE_BLOCKS, delay_s=1.0, duration_s=2.0),),
             signals=(Signal(delay_s=7.0),),
         ),
-        "143",
+        exit_code=143,
+        stopped_ids=[],
     ),
 }
 
 
-@pytest.mark.parametrize(("schedule", "ending"), SCHEDULES.values(), ids=SCHEDULES)
-def test_regression_schedule_has_the_expected_outcome_and_keeps_all_promises(
-    schedule: Schedule, ending: str
-) -> None:
-    story = SimulatedRun(schedule)
-    stopped = story.world.stopped_ids
-    down = [one.id for one in story.world.planned if one.id not in story.result.eventually_up]
-    found = (str(story.result.exit_code), ",".join(map(str, stopped)), ",".join(map(str, down)))
-    assert ":".join(found).rstrip(":") == ending
-    for promise in INVARIANTS:
-        promise(story)
+@pytest.mark.parametrize("case", OUTCOME_CASES.values(), ids=OUTCOME_CASES)
+def test_schedule_has_the_expected_outcome_and_satisfies_all_invariants(case: OutcomeCase) -> None:
+    run = SimulatedRun(case.schedule)
+
+    assert run.result.exit_code == case.exit_code
+    assert run.world.stopped_ids == case.stopped_ids
+    down_ids = [node.id for node in run.world.planned if node.id not in run.result.eventually_up]
+    assert down_ids == case.down_ids
+    assert_invariants(run)
 
 
-SIX = kraft(brokers=(HEALTHY_BROKER,) * 6, max_unavailable=2, replication_factor=2)
+SIX_BROKERS_IN_PAIRS = kraft_schedule(
+    brokers=(HEALTHY_BROKER,) * 6, max_unavailable=2, replication_factor=2
+)
 UPGRADE = TaskBehaviour(duration_s=5.0, on_host=True)
 STOPS_ALL = CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES)
 # The tool gives up on broker 1 after 60 s, but it comes back while broker 2 is still starting.
 BACK_LATE = Schedule(
-    (
+    brokers=(
         BrokerBehaviour(registers_after_s=80.0),
         BrokerBehaviour(exits_after_s=50.0, log_recovery_s=50.0),
         HEALTHY_BROKER,
     ),
     max_unavailable=2,
 )
-CORRECT_STOP = "correct --stop-command in the command for the remaining brokers"
-# Each entry has a schedule, text that the output must contain, and text that it must not contain.
-LAST_LINES = {
-    "an upgrade that completed is not repeated though its broker takes long to start": (
-        kraft(
+STOP_COMMAND_ADVICE = "correct --stop-command in the command for the remaining brokers"
+
+
+@dataclass(frozen=True)
+class OutputCase:
+    """A schedule, text that its output must contain, and text that it must not contain."""
+
+    schedule: Schedule
+    expected_text: str
+    forbidden_text: str = ""
+
+
+OUTPUT_CASES = {
+    "completed upgrade is not repeated although its broker starts slowly": OutputCase(
+        kraft_schedule(
             brokers=(
                 BrokerBehaviour(log_recovery_s=620.0, log_count=1),
                 HEALTHY_BROKER,
@@ -619,12 +724,12 @@ LAST_LINES = {
             ),
             post_stop=UPGRADE,
         ),
-        "brokers are up: resume 2,3\n",
-        "resume 1",
+        expected_text="brokers are up: resume 2,3\n",
+        forbidden_text="resume 1",
     ),
-    "a broker that came back while another one of its batch started is not down": (
+    "broker that came back while the rest of its batch started is not reported as down": OutputCase(
         replace(
-            SIX,
+            SIX_BROKERS_IN_PAIRS,
             brokers=(
                 BrokerBehaviour(log_recovery_s=75.0, log_count=1),
                 HEALTHY_BROKER,
@@ -632,26 +737,26 @@ LAST_LINES = {
                 *(HEALTHY_BROKER,) * 3,
             ),
         ),
-        "may be DOWN: none; not restarted: broker 2, ",
-        "ssh n1",
+        expected_text="may be DOWN: none; not restarted: broker 2, ",
+        forbidden_text="ssh n1",
     ),
-    "nor if somebody started it": (
+    "broker that another user started after the time limit is reported as running": OutputCase(
         replace(
-            SIX,
+            SIX_BROKERS_IN_PAIRS,
             brokers=(
                 NEVER_STARTS,
                 HEALTHY_BROKER,
                 BrokerBehaviour(exits_after_s=55.0, log_recovery_s=40.0),
                 *(HEALTHY_BROKER,) * 3,
             ),
-            faults=(after_stop(FaultKind.STARTED_EXTERNALLY, delay_s=75.0),),
+            faults=(fault_after_first_stop(FaultKind.STARTED_EXTERNALLY, delay_s=75.0),),
         ),
-        "not back within the time limit, but running now: broker 1 (n1)",
-        "ssh n1",
+        expected_text="not back within the time limit, but running now: broker 1 (n1)",
+        forbidden_text="ssh n1",
     ),
-    "a new process that ended since the broker was given up is not said to run": (
+    "new process that exited after the time limit is not reported as running": OutputCase(
         replace(
-            SIX,
+            SIX_BROKERS_IN_PAIRS,
             brokers=(
                 BrokerBehaviour(
                     log_recovery_s=400.0,
@@ -664,12 +769,14 @@ LAST_LINES = {
                 *(HEALTHY_BROKER,) * 3,
             ),
         ),
-        "for broker 1 (n1) has since exited [broker-down]\nssh n1 'service kafka1 start'",
-        "has a new process",
+        expected_text=(
+            "for broker 1 (n1) has since exited [broker-down]\nssh n1 'service kafka1 start'"
+        ),
+        forbidden_text="has a new process",
     ),
-    "nor does it hide why another one cannot start": (
+    "exit of one new process does not hide the startup error of another broker": OutputCase(
         replace(
-            SIX,
+            SIX_BROKERS_IN_PAIRS,
             brokers=(
                 BrokerBehaviour(crashes_after_s=(3.0,) * 9, logged_error="a wrong value"),
                 HEALTHY_BROKER,
@@ -685,37 +792,39 @@ LAST_LINES = {
             ),
             max_unavailable=3,
         ),
-        "for broker 3 (n3) has since exited [broker-cannot-start]\n",
-        "",
+        expected_text="for broker 3 (n3) has since exited [broker-cannot-start]\n",
     ),
-    "a broker that was fenced for a moment while another started is not said to be away": (
-        kraft(
+    "broker that was briefly fenced during a restart is not reported as still absent": OutputCase(
+        kraft_schedule(
             brokers=(BrokerBehaviour(log_recovery_s=400.0, log_count=1), *(HEALTHY_BROKER,) * 3),
-            faults=(after_stop(FaultKind.FENCED, node_index=3, delay_s=4.0, duration_s=9.0),),
+            faults=(
+                fault_after_first_stop(FaultKind.FENCED, node_index=3, delay_s=4.0, duration_s=9.0),
+            ),
         ),
-        "broker 4 (n4) has also left the cluster",
-        "was not in the cluster at the last check",
+        expected_text="broker 4 (n4) has also left the cluster",
+        forbidden_text="was not in the cluster at the last check",
     ),
-    "the summary names a broker that died by itself": (
-        kraft(
+    "summary lists a broker that crashed on its own": OutputCase(
+        kraft_schedule(
             brokers=(HEALTHY_BROKER,) * 4,
-            faults=(after_stop(FaultKind.CRASHES, node_index=2, delay_s=20.0),),
+            faults=(fault_after_first_stop(FaultKind.CRASHES, node_index=2, delay_s=20.0),),
         ),
-        "may be DOWN: none; not restarted: broker 3, broker 4; unavailable, but not stopped by "
-        "this run: broker 3\n",
-        "",
+        expected_text=(
+            "may be DOWN: none; not restarted: broker 3, broker 4; "
+            "unavailable, but not stopped by this run: broker 3\n"
+        ),
     ),
-    "a broker whose host went silent after its start, and that serves, is not said to be away": (
-        kraft(
+    "serving broker whose host became unreachable is reported as probably running": OutputCase(
+        kraft_schedule(
             brokers=(HEALTHY_BROKER,) * 3,
-            faults=(after_stop(FaultKind.SSH_REFUSED, delay_s=3.5, duration_s=2000.0),),
+            faults=(fault_after_first_stop(FaultKind.SSH_REFUSED, delay_s=3.5, duration_s=2000.0),),
         ),
-        "It is in the cluster, so it is probably running",
-        "no sign that the broker came back",
+        expected_text="It is in the cluster, so it is probably running",
+        forbidden_text="no sign that the broker came back",
     ),
-    "a broker that went down after its task failed has both in the report": (
+    "report lists both a failed task and the later crash of its broker": OutputCase(
         replace(
-            SIX,
+            SIX_BROKERS_IN_PAIRS,
             brokers=(
                 BrokerBehaviour(crashes_after_s=(12.0,)),
                 HEALTHY_BROKER,
@@ -724,16 +833,17 @@ LAST_LINES = {
             ),
             post_stop=replace(UPGRADE, fails=True),
         ),
-        "printed: no; went down again after its restart",
-        "still up",
+        expected_text="printed: no; went down again after its restart",
+        forbidden_text="still up",
     ),
-    "an old process that has exited since is not said to run beside the new one": (
-        kraft(brokers=(BrokerBehaviour(exits_after_s=80.0), HEALTHY_BROKER, HEALTHY_BROKER)),
-        "Since then, the broker has come back",
-        "",
+    "broker whose old process exited after the time limit is reported as back": OutputCase(
+        kraft_schedule(
+            brokers=(BrokerBehaviour(exits_after_s=80.0), HEALTHY_BROKER, HEALTHY_BROKER)
+        ),
+        expected_text="Since then, the broker has come back",
     ),
-    "a broker that serves, and whose start command hangs, is not to be started once more": (
-        kraft(
+    "serving broker whose start command hangs is reported as running": OutputCase(
+        kraft_schedule(
             brokers=(
                 BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=None),)),
                 HEALTHY_BROKER,
@@ -741,12 +851,12 @@ LAST_LINES = {
             ),
             signals=(Signal(after_stop=1, delay_s=80.0), Signal(after_stop=1, delay_s=90.0)),
         ),
-        "A new process is running for broker 1 (n1)",
-        "not started yet",
+        expected_text="A new process is running for broker 1 (n1)",
+        forbidden_text="not started yet",
     ),
-    "a second signal does not make a broker down that came back since it was given up": (
+    "broker that came back late is not reported as down after a second signal": OutputCase(
         replace(
-            SIX,
+            SIX_BROKERS_IN_PAIRS,
             brokers=(
                 BrokerBehaviour(log_recovery_s=75.0),
                 HEALTHY_BROKER,
@@ -755,161 +865,166 @@ LAST_LINES = {
             ),
             signals=(Signal(after_stop=1, delay_s=100.0), Signal(after_stop=1, delay_s=110.0)),
         ),
-        "restarted: broker 1; may be DOWN: broker 3;",
-        "ssh n1",
+        expected_text="restarted: broker 1; may be DOWN: broker 3;",
+        forbidden_text="ssh n1",
     ),
-    "a start that has just failed was sent, and is not sent again once the run is over": (
-        kraft(
+    "start that failed just before a second signal is reported as failed": OutputCase(
+        kraft_schedule(
             brokers=(NEVER_STARTS, HEALTHY_BROKER, HEALTHY_BROKER),
             signals=(Signal(after_stop=1, delay_s=20.0), Signal(after_stop=1, delay_s=25.0)),
         ),
-        "not seen back, the start command failed: `service kafka1 start` exited with code 1\n",
-        "not started yet",
+        expected_text=(
+            "not seen back, the start command failed: `service kafka1 start` exited with code 1\n"
+        ),
+        forbidden_text="not started yet",
     ),
-    "a node that died by itself was not stopped by the stop command for its neighbour": (
-        kraft(
+    "crash of a node is not blamed on the stop command for its neighbour": OutputCase(
+        kraft_schedule(
             brokers=(HEALTHY_BROKER,) * 4,
             nodes_on_first_host=2,
-            faults=(after_stop(FaultKind.CRASHES, node_index=1, delay_s=10.0),),
+            faults=(fault_after_first_stop(FaultKind.CRASHES, node_index=1, delay_s=10.0),),
             signals=(Signal(after_stop=1, delay_s=14.0),),
         ),
-        "may be DOWN: none; not restarted: broker 2, broker 3, broker 4; unavailable, but not "
-        "stopped by this run: broker 2\n",
-        "stopped by this run, and",
+        expected_text=(
+            "may be DOWN: none; not restarted: broker 2, broker 3, broker 4; "
+            "unavailable, but not stopped by this run: broker 2\n"
+        ),
+        forbidden_text="stopped by this run, and",
     ),
-    "a stop command that also stopped a node which stays down is not to be repeated": (
-        kraft(
+    "advice to correct the stop command is given if a neighbour stays down": OutputCase(
+        kraft_schedule(
             brokers=(BrokerBehaviour(stop=STOPS_ALL), NEVER_STARTS, HEALTHY_BROKER),
             nodes_on_first_host=2,
         ),
-        CORRECT_STOP,
-        "",
+        expected_text=STOP_COMMAND_ADVICE,
     ),
-    "nor one whose own broker stays down": (
-        kraft(
+    "advice to correct the stop command is given if its own broker stays down": OutputCase(
+        kraft_schedule(
             brokers=(replace(NEVER_STARTS, stop=STOPS_ALL), HEALTHY_BROKER, HEALTHY_BROKER),
             nodes_on_first_host=2,
         ),
-        CORRECT_STOP,
-        "",
+        expected_text=STOP_COMMAND_ADVICE,
     ),
-    "if both are back, only the last message says to correct it": (
+    "stop command advice appears only in the final message if both nodes are back": OutputCase(
         Schedule(
-            (BrokerBehaviour(stop=STOPS_ALL), HEALTHY_BROKER, HEALTHY_BROKER), nodes_on_first_host=2
+            brokers=(BrokerBehaviour(stop=STOPS_ALL), HEALTHY_BROKER, HEALTHY_BROKER),
+            nodes_on_first_host=2,
         ),
-        "Correct --stop-command (in the command below too)",
-        CORRECT_STOP,
+        expected_text="Correct --stop-command (in the command below too)",
+        forbidden_text=STOP_COMMAND_ADVICE,
     ),
-    "a broker that is back late is not restarted again": (BACK_LATE, "\nresume 3\n", ""),
-    "nor if its tasks have completed": (
+    "resume command omits a broker that came back late": OutputCase(
+        BACK_LATE, expected_text="\nresume 3\n"
+    ),
+    "resume command omits a broker that came back late and completed its tasks": OutputCase(
         replace(BACK_LATE, post_stop=TaskBehaviour()),
-        "\nresume 3\n",
-        "",
+        expected_text="\nresume 3\n",
     ),
-    "but it is if a task is left": (
+    "resume command includes a broker that came back late and has a task left": OutputCase(
         replace(BACK_LATE, post_start=TaskBehaviour()),
-        "\nresume 1,2,3\n",
-        "",
+        expected_text="\nresume 1,2,3\n",
     ),
-    "its row of the report says that it is back": (BACK_LATE, "; it is back now, down for", ""),
-    "one that somebody started in its task was never given up": (
+    "report shows a broker that came back late as back": OutputCase(
+        BACK_LATE, expected_text="; it is back now, down for"
+    ),
+    "broker that another user started during its task is reported as restarted": OutputCase(
         Schedule(
             post_stop=TaskBehaviour(duration_s=100.0),
-            faults=(after_stop(FaultKind.STARTED_EXTERNALLY, delay_s=10.0),),
+            faults=(fault_after_first_stop(FaultKind.STARTED_EXTERNALLY, delay_s=10.0),),
             signals=(Signal(after_stop=1, delay_s=40.0), Signal(after_stop=1, delay_s=50.0)),
         ),
-        "report: restarted, down for 50 s",
-        "",
+        expected_text="report: restarted, down for 50 s",
     ),
-    "a start is enough for the last broker of a plan without tasks": (
-        Schedule((HEALTHY_BROKER, NEVER_STARTS)),
-        "correct it in this command [start-failed]",
-        "remaining brokers",
+    "no resume command is given if the last broker only needs a start": OutputCase(
+        Schedule(brokers=(HEALTHY_BROKER, NEVER_STARTS)),
+        expected_text="correct it in this command [start-failed]",
+        forbidden_text="remaining brokers",
     ),
-    "a broker that is still starting is not said to be down": (
-        Schedule((BrokerBehaviour(registers_after_s=900.0), HEALTHY_BROKER)),
-        "[broker-still-starting]\nssh n1 'service kafka1 status'",
-        "",
+    "broker that is still starting gets a status command": OutputCase(
+        Schedule(brokers=(BrokerBehaviour(registers_after_s=900.0), HEALTHY_BROKER)),
+        expected_text="[broker-still-starting]\nssh n1 'service kafka1 status'",
     ),
-    "a broker whose stop took effect after the limit was not restarted": (
+    "broker whose stop took effect after the time limit is not reported as restarted": OutputCase(
         Schedule(
-            (
+            brokers=(
                 BrokerBehaviour(stop=CommandBehaviour(effect_after_s=80.0, exits_after_s=3.0)),
                 BrokerBehaviour(exits_after_s=50.0, registers_after_s=40.0),
                 HEALTHY_BROKER,
             ),
             max_unavailable=2,
         ),
-        "broker 1 (n1): report: stopped, not seen back",
-        "went down again",
+        expected_text="broker 1 (n1): report: stopped, not seen back",
+        forbidden_text="went down again",
     ),
-    "a broker that somebody restarted again is back while the checks are healthy": (
+    "externally restarted broker is reported as back while the health checks pass": OutputCase(
         Schedule(
             check_count=12,
-            faults=(after_stop(FaultKind.RESTARTED_EXTERNALLY, delay_s=10.0),),
+            faults=(fault_after_first_stop(FaultKind.RESTARTED_EXTERNALLY, delay_s=10.0),),
             signals=(Signal(after_stop=1, delay_s=40.0),),
         ),
-        "restarted: broker 1; may be DOWN: none",
-        "",
+        expected_text="restarted: broker 1; may be DOWN: none",
     ),
-    "a restarted broker that nothing shows may be down beside its neighbour": (
-        kraft(
+    "unobservable broker on the same host as a down broker may also be down": OutputCase(
+        kraft_schedule(
             brokers=(HEALTHY_BROKER, NEVER_STARTS, HEALTHY_BROKER),
             nodes_on_first_host=2,
             faults=(
                 Fault(FaultKind.REGISTRY_UNREACHABLE, after_stop=2, delay_s=10.0, duration_s=900.0),
             ),
         ),
-        "restarted: none; may be DOWN: broker 1, broker 2;",
-        "",
+        expected_text="restarted: none; may be DOWN: broker 1, broker 2;",
     ),
-    "if this machine sees none, only the broker that was restarted last may be down": (
-        kraft(
+    "only the last restarted broker may be down if the whole cluster is unreachable": OutputCase(
+        kraft_schedule(
             brokers=(HEALTHY_BROKER,) * 3,
             faults=(
                 Fault(FaultKind.REGISTRY_UNREACHABLE, after_stop=3, delay_s=9.0, duration_s=900.0),
             ),
         ),
-        "restarted: broker 1, broker 2; may be DOWN: broker 3;",
-        "",
+        expected_text="restarted: broker 1, broker 2; may be DOWN: broker 3;",
     ),
-    "after a signal, nobody waits for the log of a broker that went down again": (
+    "log of a broker that went down again is not read after a signal": OutputCase(
         Schedule(
-            (BrokerBehaviour(crashes_after_s=(8.0,), logged_error="wrong"), HEALTHY_BROKER),
+            brokers=(BrokerBehaviour(crashes_after_s=(8.0,), logged_error="wrong"), HEALTHY_BROKER),
             signals=(Signal(after_stop=1, delay_s=40.0),),
         ),
-        "went down again after its restart",
-        "Its log says",
+        expected_text="went down again after its restart",
+        forbidden_text="Its log says",
     ),
 }
 
 
-@pytest.mark.parametrize(("schedule", "said", "unsaid"), LAST_LINES.values(), ids=LAST_LINES)
-def test_output_describes_the_final_state(schedule: Schedule, said: str, unsaid: str) -> None:
-    story = SimulatedRun(schedule)
-    text = story.world.output
-    assert said in text
-    assert not unsaid or unsaid not in text
-    for promise in INVARIANTS:
-        promise(story)
+@pytest.mark.parametrize("case", OUTPUT_CASES.values(), ids=OUTPUT_CASES)
+def test_output_describes_the_final_state(case: OutputCase) -> None:
+    run = SimulatedRun(case.schedule)
+
+    assert case.expected_text in run.world.output
+    if case.forbidden_text:
+        assert case.forbidden_text not in run.world.output
+    assert_invariants(run)
 
 
 def test_stop_command_that_hit_another_cluster_gets_advice_to_correct_it() -> None:
-    natures = (
+    behaviours = (
         BrokerBehaviour(stop=replace(STOPS_ALL, stops_nodes=OWN_AND_FOREIGN_NODE)),
         HEALTHY_BROKER,
         HEALTHY_BROKER,
     )
-    assert CORRECT_STOP in "".join(SimulatedRun(kraft(brokers=natures)).world.console.lines)
+
+    run = SimulatedRun(kraft_schedule(brokers=behaviours))
+
+    assert STOP_COMMAND_ADVICE in run.world.output
 
 
 @pytest.mark.parametrize(
     "schedule",
     [
         # The partition metadata cannot be read.
-        kraft(
+        kraft_schedule(
             brokers=(BrokerBehaviour(catch_up_s=30.0),) * 2,
-            faults=(after_stop(FaultKind.METADATA_UNREADABLE, delay_s=3.0, duration_s=40.0),),
+            faults=(
+                fault_after_first_stop(FaultKind.METADATA_UNREADABLE, delay_s=3.0, duration_s=40.0),
+            ),
         ),
         # After the last health check, the quorum becomes unable to spare a voter.
         replace(
@@ -930,109 +1045,150 @@ def test_stop_command_that_hit_another_cluster_gets_advice_to_correct_it() -> No
         ),
         replace(SLOW_HOSTS, faults=(Fault(FaultKind.QUORUM_LOST, delay_s=6.0, duration_s=30.0),)),
         # A combined node lags as a voter.
-        kraft(
+        kraft_schedule(
             combined=True,
             brokers=(HEALTHY_BROKER,) * 3,
             faults=(Fault(FaultKind.VOTER_LAGS, node_index=1, delay_s=2.0, duration_s=20.0),),
         ),
         # During a migration, the KRaft controllers do not respond to brokers in ZooKeeper mode.
-        kraft(
+        kraft_schedule(
             migrates=True, election_s=1.0, faults=(Fault(FaultKind.QUORUM_LOST, duration_s=30.0),)
         ),
     ],
-    ids=lambda schedule: schedule.faults[0].kind.value,
+    ids=lambda schedule: schedule.faults[0].kind.name,
 )
 def test_nothing_is_stopped_while_the_fault_lasts(schedule: Schedule) -> None:
-    story = SimulatedRun(schedule)
+    run = SimulatedRun(schedule)
+
     (fault,) = schedule.faults
-    moments = [story.world.began, *(sent.at for sent in story.world.stops)]
-    since = moments[fault.after_stop] + fault.delay_s
-    assert not any(since <= moment <= since + fault.duration_s for moment in moments[1:])
-    assert story.result.exit_code == 0
+    stop_times = [stop.at for stop in run.world.stops]
+    scheduled_at = stop_times[fault.after_stop - 1] if fault.after_stop else run.world.began
+    fault_began_at = scheduled_at + fault.delay_s
+    fault_ended_at = fault_began_at + fault.duration_s
+
+    assert not any(fault_began_at <= stopped_at <= fault_ended_at for stopped_at in stop_times)
+    assert run.result.exit_code == 0
 
 
 def test_lost_start_is_retried_during_a_quorum_outage() -> None:
-    away = Fault(FaultKind.QUORUM_LOST, after_stop=1, delay_s=3.0, duration_s=3000.0)
-    natures = (LOST_START, BrokerBehaviour(), BrokerBehaviour())
-    story = SimulatedRun(
-        Schedule(registry=KRAFT, brokers=natures, unhealthy_time_limit_s=300.0, faults=(away,))
+    outage = Fault(FaultKind.QUORUM_LOST, after_stop=1, delay_s=3.0, duration_s=3000.0)
+    behaviours = (FIRST_START_HAS_NO_EFFECT, BrokerBehaviour(), BrokerBehaviour())
+
+    run = SimulatedRun(
+        Schedule(registry=KRAFT, brokers=behaviours, unhealthy_time_limit_s=300.0, faults=(outage,))
     )
-    assert len(story.world.starts) > 1
+
+    assert len(run.world.starts) > 1
 
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
-@pytest.mark.parametrize("supervised", [False, True])
-@pytest.mark.parametrize("cause", ["", "a wrong value"])
+@pytest.mark.parametrize("restarts_on_crash", [False, True])
+@pytest.mark.parametrize("logged_error", ["", "a wrong value"])
 def test_crash_loop_is_given_up_early_only_for_a_permanent_error(
-    registry: str, supervised: bool, cause: str
+    registry: str, restarts_on_crash: bool, logged_error: str
 ) -> None:
-    nature = BrokerBehaviour(
-        crashes_after_s=(2.0,) * 400, restarts_on_crash=supervised, logged_error=cause
+    behaviour = BrokerBehaviour(
+        crashes_after_s=(2.0,) * 400, restarts_on_crash=restarts_on_crash, logged_error=logged_error
     )
-    story = SimulatedRun(
+
+    run = SimulatedRun(
         Schedule(
-            brokers=(nature, BrokerBehaviour()), unhealthy_time_limit_s=600.0, registry=registry
+            brokers=(behaviour, BrokerBehaviour()), unhealthy_time_limit_s=600.0, registry=registry
         )
     )
-    took = story.result.at - story.world.stops[0].at
-    assert story.result.exit_code == 5 and len(story.world.stops) == 1
-    assert took < 60 if cause else took >= 600
-    if supervised:
-        assert len(story.world.starts) == 1
+
+    elapsed_s = run.result.at - run.world.stops[0].at
+
+    assert run.result.exit_code == 5
+    assert len(run.world.stops) == 1
+    if logged_error:
+        assert elapsed_s < 60
+    else:
+        assert elapsed_s >= 600
+    if restarts_on_crash:
+        assert len(run.world.starts) == 1
 
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
 def test_slow_marker_write_does_not_allow_a_stop_on_a_stale_check(registry: str) -> None:
-    story = SimulatedRun(Schedule(registry=registry, marker_write_s=20.0))
-    assert story.result.exit_code == 0 and len(story.world.stops) == 2
-    for sent in story.world.stops:
-        assert sent.at - sent.checks[-1][1] <= 15.0
+    run = SimulatedRun(Schedule(registry=registry, marker_write_s=20.0))
+
+    assert run.result.exit_code == 0
+    assert len(run.world.stops) == 2
+    for stop in run.world.stops:
+        _, last_check_ended_at = stop.checks[-1]
+        assert stop.at - last_check_ended_at <= 15.0
 
 
 def test_external_stop_since_the_last_check_blocks_the_next_stop() -> None:
     """ZooKeeper shows the external stop at once, so the gate need not read all metrics again."""
-    by_others = Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=2, delay_s=6.0)
-    natures = (BrokerBehaviour(), BrokerBehaviour(), BrokerBehaviour(exits_after_s=30.0))
-    story = SimulatedRun(
+    external_restart = Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=2, delay_s=6.0)
+    behaviours = (BrokerBehaviour(), BrokerBehaviour(), BrokerBehaviour(exits_after_s=30.0))
+
+    run = SimulatedRun(
         Schedule(
-            brokers=natures, marker_write_s=7.0, unhealthy_time_limit_s=600.0, faults=(by_others,)
+            brokers=behaviours,
+            marker_write_s=7.0,
+            unhealthy_time_limit_s=600.0,
+            faults=(external_restart,),
         )
     )
-    came_back_at = story.world.servers[2].jvms[1].registered_at
-    assert came_back_at is not None and story.world.stops[0].at > came_back_at
-    assert story.result.exit_code == 0
+
+    came_back_at = run.world.servers[2].jvms[1].registered_at
+
+    assert came_back_at is not None
+    assert run.world.stops[0].at > came_back_at
+    assert run.result.exit_code == 0
 
 
-@pytest.mark.parametrize("exporters", [False, True])
-def test_a_broker_that_died_since_the_last_check_holds_up_the_next_stop(exporters: bool) -> None:
+@pytest.mark.parametrize("uses_exporters", [False, True])
+def test_a_broker_that_died_since_the_last_check_holds_up_the_next_stop(
+    uses_exporters: bool,
+) -> None:
     """The dead broker stays registered in ZooKeeper for 18 s, and the tool cannot ping it."""
-    died = Fault(FaultKind.CRASHES, node_index=2, delay_s=6.0)
-    natures = (HEALTHY_BROKER, HEALTHY_BROKER, BrokerBehaviour(restarts_on_crash=True))
+    crash = Fault(FaultKind.CRASHES, node_index=2, delay_s=6.0)
+    behaviours = (HEALTHY_BROKER, HEALTHY_BROKER, BrokerBehaviour(restarts_on_crash=True))
     schedule = Schedule(
-        brokers=natures,
+        brokers=behaviours,
         marker_write_s=7.0,
         unhealthy_time_limit_s=600.0,
-        faults=(died,),
-        uses_exporters=exporters,
+        faults=(crash,),
+        uses_exporters=uses_exporters,
     )
-    story = SimulatedRun(schedule)
-    came_back_at = story.world.servers[2].jvms[1].registered_at
-    assert came_back_at is not None and story.world.stops[0].at > came_back_at
-    assert story.result.exit_code == 0
+
+    run = SimulatedRun(schedule)
+
+    came_back_at = run.world.servers[2].jvms[1].registered_at
+
+    assert came_back_at is not None
+    assert run.world.stops[0].at > came_back_at
+    assert run.result.exit_code == 0
 
 
 def test_a_broker_that_died_in_the_first_check_holds_up_the_first_stop() -> None:
     """The dead broker's JMXProxy returns stale values, and its listener's state is unknown."""
-    stale = Fault(FaultKind.PROXY_STALE, node_index=1, duration_s=30.0)
-    died = Fault(FaultKind.CRASHES, node_index=1, delay_s=1.0, duration_s=30.0)
-    old = BrokerBehaviour(metrics_cache_s=20.0)
+    stale_proxy = Fault(FaultKind.PROXY_STALE, node_index=1, duration_s=30.0)
+    crash = Fault(FaultKind.CRASHES, node_index=1, delay_s=1.0, duration_s=30.0)
+    cached_metrics = BrokerBehaviour(metrics_cache_s=20.0)
     schedule = Schedule(
-        brokers=(old, old, HEALTHY_BROKER, BrokerBehaviour(response_time_s=3.0)),
+        brokers=(
+            cached_metrics,
+            cached_metrics,
+            HEALTHY_BROKER,
+            BrokerBehaviour(response_time_s=3.0),
+        ),
         check_count=1,
         unhealthy_time_limit_s=600.0,
     )
-    story = SimulatedRun(replace(schedule, has_usable_listener=True, faults=(stale, died)))
-    assert not story.world.stops
+
+    run = SimulatedRun(replace(schedule, has_usable_listener=True, faults=(stale_proxy, crash)))
+
+    assert not run.world.stops
+    assert "not responding on their listeners: broker 2 [not-stopped-yet]" in run.world.output
+    # Broker 2 never comes back, so the run waits for the full time limit and is then refused.
+    assert run.result.exit_code == 3
+    assert run.world.ending.code == "cluster-not-healthy"
+    assert run.result.at - run.world.began >= schedule.unhealthy_time_limit_s
 
 
 def test_a_broker_that_died_while_slow_metrics_were_read_holds_up_the_stop() -> None:
@@ -1047,16 +1203,17 @@ def test_a_broker_that_died_while_slow_metrics_were_read_holds_up_the_stop() -> 
         unhealthy_time_limit_s=300.0,
         replication_factor=3,
     )
-    died = Fault(
-        FaultKind.CRASHES, node_index=0, after_stop=2, delay_s=73.0
-    )  # right after the last check
-    story = SimulatedRun(replace(schedule, faults=(died,)))
-    assert story.world.stopped_ids == [1, 2]
+    # Broker 1 crashes right after the last health check before the third stop.
+    crash = Fault(FaultKind.CRASHES, node_index=0, after_stop=2, delay_s=73.0)
+
+    run = SimulatedRun(replace(schedule, faults=(crash,)))
+
+    assert run.world.stopped_ids == [1, 2]
 
 
 def test_flapping_broker_blocks_a_batch_until_a_full_streak() -> None:
     """The broker's heap is full, so it repeatedly pauses for 8 s and runs for 1.5 s."""
-    schedule = kraft(
+    schedule = kraft_schedule(
         brokers=(HEALTHY_BROKER,) * 6,
         unhealthy_time_limit_s=400.0,
         replication_factor=3,
@@ -1064,12 +1221,18 @@ def test_flapping_broker_blocks_a_batch_until_a_full_streak() -> None:
         check_count=4,
         check_interval_s=10.0,
     )
-    began = SimulatedRun(schedule).world
-    check, stop = began.stops[2].checks[-1], began.stops[1]
-    frozen = partial(Fault, FaultKind.FREEZES, node_index=0, after_stop=2, duration_s=8.0)
-    faults = tuple(frozen(delay_s=check[1] - stop.at + 9.5 * number) for number in range(6))
-    story = SimulatedRun(replace(schedule, faults=faults))
-    assert story.world.stops[2].at - story.world.stops[1].at > faults[3].delay_s
+    # The pauses begin right after the last health check before the second batch.
+    baseline_stops = SimulatedRun(schedule).world.stops
+    _, last_check_ended_at = baseline_stops[2].checks[-1]
+    first_pause_s = last_check_ended_at - baseline_stops[1].at
+    gc_pause = partial(Fault, FaultKind.FREEZES, node_index=0, after_stop=2, duration_s=8.0)
+    faults = tuple(gc_pause(delay_s=first_pause_s + 9.5 * index) for index in range(6))
+
+    run = SimulatedRun(replace(schedule, faults=faults))
+
+    between_batches_s = run.world.stops[2].at - run.world.stops[1].at
+
+    assert between_batches_s > faults[3].delay_s
 
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
@@ -1079,57 +1242,70 @@ def test_nothing_is_stopped_while_the_heap_of_a_broker_is_full(registry: str) ->
     No session expires, and every request eventually gets a response.
     """
     faults = tuple(
-        Fault(FaultKind.FREEZES, node_index=3, delay_s=1 + 7.5 * i, duration_s=6.0)
-        for i in range(60)
+        Fault(FaultKind.FREEZES, node_index=3, delay_s=1 + 7.5 * index, duration_s=6.0)
+        for index in range(60)
     )
     schedule = Schedule(
         brokers=(HEALTHY_BROKER,) * 4,
         registry=registry,
         replication_factor=3,
         has_usable_listener=True,
+        faults=faults,
+        unhealthy_time_limit_s=600.0,
+        check_count=12,
+        check_interval_s=10.0,
     )
-    schedule = replace(
-        schedule, faults=faults, unhealthy_time_limit_s=600.0, check_count=12, check_interval_s=10.0
-    )
-    story = SimulatedRun(schedule)
-    assert story.result.exit_code == 0
-    assert story.world.stops[0].at - story.world.began > faults[-1].delay_s
+
+    run = SimulatedRun(schedule)
+
+    assert run.result.exit_code == 0
+    assert run.world.stops[0].at - run.world.began > faults[-1].delay_s
 
 
-def test_stop_does_not_rely_on_a_broker_that_froze_just_before() -> None:
+@pytest.mark.parametrize(
+    "schedule",
+    [
+        kraft_schedule(
+            brokers=(BrokerBehaviour(response_time_s=0.5, process_search_s=2.0),) * 4,
+            roles="all",
+            replication_factor=2,
+            faults=(
+                Fault(FaultKind.FREEZES, node_index=1, after_stop=3, delay_s=54.6, duration_s=10.0),
+            ),
+        ),
+        kraft_schedule(
+            brokers=(BrokerBehaviour(response_time_s=0.5),) * 4,
+            migrates=True,
+            replication_factor=3,
+            faults=(
+                Fault(
+                    FaultKind.FREEZES, node_index=0, after_stop=2, delay_s=42.36, duration_s=10.0
+                ),
+                Fault(FaultKind.CRASHES, node_index=2, after_stop=2, delay_s=43.96, duration_s=2.0),
+                Fault(
+                    FaultKind.METADATA_LAGS,
+                    node_index=6,
+                    after_stop=2,
+                    delay_s=44.36,
+                    duration_s=30.0,
+                ),
+            ),
+        ),
+    ],
+    ids=["after the controllers were restarted", "during a migration"],
+)
+def test_stop_does_not_rely_on_a_broker_that_froze_just_before(schedule: Schedule) -> None:
     """The broker responds again by the second request, but its replicas have left the ISR."""
-    frozen = partial(Fault, FaultKind.FREEZES, duration_s=10.0)
-    others = (
-        Fault(FaultKind.CRASHES, node_index=2, after_stop=2, delay_s=43.96, duration_s=2.0),
-        Fault(FaultKind.METADATA_LAGS, node_index=6, after_stop=2, delay_s=44.36, duration_s=30.0),
-    )
-    for nature, faults, more in (
-        (
-            BrokerBehaviour(response_time_s=0.5, process_search_s=2.0),
-            (frozen(1, 3, 54.6),),
-            {"roles": "all", "replication_factor": 2},
-        ),
-        (
-            BrokerBehaviour(response_time_s=0.5),
-            (frozen(0, 2, 42.36), *others),
-            {"migrates": True, "replication_factor": 3},
-        ),
-    ):
-        schedule = kraft(
-            brokers=(nature,) * 4,
-            unhealthy_time_limit_s=150.0,
-            max_unavailable=2,
-            election_s=1.0,
-            **more,
-        )
-        story = SimulatedRun(replace(schedule, faults=faults))
-        for promise in INVARIANTS:
-            promise(story)
+    schedule = replace(schedule, unhealthy_time_limit_s=150.0, max_unavailable=2, election_s=1.0)
+
+    run = SimulatedRun(schedule)
+
+    assert_invariants(run)
 
 
 def test_a_broken_connection_starts_no_broker_in_the_middle_of_a_task() -> None:
     """The task runs on the tool's machine, so no process on the broker's host reveals it."""
-    cut = Fault(FaultKind.SSH_CUT, node_index=None, after_stop=1, delay_s=60.0)
+    ssh_cut = Fault(FaultKind.SSH_CUT, node_index=None, after_stop=1, delay_s=60.0)
     schedule = Schedule(
         brokers=(HEALTHY_BROKER,) * 3,
         registry=KRAFT,
@@ -1137,121 +1313,146 @@ def test_a_broken_connection_starts_no_broker_in_the_middle_of_a_task() -> None:
         unhealthy_time_limit_s=600.0,
         replication_factor=3,
     )
-    story = SimulatedRun(
-        replace(schedule, post_stop=TaskBehaviour(duration_s=900.0), faults=(cut,))
+
+    run = SimulatedRun(
+        replace(schedule, post_stop=TaskBehaviour(duration_s=900.0), faults=(ssh_cut,))
     )
-    first = story.world.servers[0]
-    assert story.result.exit_code == 0
-    assert first.jvms[1].started_at - story.world.stops[0].at > 900
+
+    assert run.result.exit_code == 0
+    new_jvm = run.world.servers[0].jvms[1]
+    assert new_jvm.started_at - run.world.stops[0].at > 900
 
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
-@pytest.mark.parametrize("together", [1, 2])
-@pytest.mark.parametrize("at", [0.2, 2.5, 4.0, 12.0, 26.0])
-def test_a_laptop_may_sleep_at_any_moment_of_a_restart(
-    registry: str, together: int, at: float
+@pytest.mark.parametrize("max_unavailable", [1, 2])
+@pytest.mark.parametrize("delay_s", [0.2, 2.5, 4.0, 12.0, 26.0])
+def test_laptop_that_sleeps_during_a_restart_leaves_no_broker_down(
+    registry: str, max_unavailable: int, delay_s: float
 ) -> None:
     """The laptop loses the lock, and its network returns 30 s after it wakes up.
 
     If only the rest of the active controller's batch has been stopped by then, the controller is
     left for another run.
     """
-    asleep_s, offline_s = 900.0, 930.0
-    away = Fault(FaultKind.REGISTRY_UNREACHABLE, after_stop=1, delay_s=at, duration_s=offline_s)
-    faults = [away, replace(away, kind=FaultKind.LOCK_SESSION_EXPIRES)]
-    faults += [replace(away, kind=FaultKind.SSH_REFUSED, node_index=place) for place in range(3)]
+    asleep_s = 900.0
+    offline_s = 930.0
+    outage = Fault(
+        FaultKind.REGISTRY_UNREACHABLE, after_stop=1, delay_s=delay_s, duration_s=offline_s
+    )
+    faults = [outage, replace(outage, kind=FaultKind.LOCK_SESSION_EXPIRES)]
+    faults += [
+        replace(outage, kind=FaultKind.SSH_REFUSED, node_index=node_index)
+        for node_index in range(3)
+    ]
     faults.append(
-        replace(away, kind=FaultKind.TOOL_SUSPENDED, delay_s=at + 0.01, duration_s=asleep_s)
+        replace(outage, kind=FaultKind.TOOL_SUSPENDED, delay_s=delay_s + 0.01, duration_s=asleep_s)
     )
     schedule = Schedule(
         brokers=(BrokerBehaviour(),) * 3,
         registry=registry,
-        max_unavailable=together,
+        max_unavailable=max_unavailable,
         unhealthy_time_limit_s=300.0,
         post_stop=TaskBehaviour(duration_s=20.0),
         faults=tuple(faults),
     )
-    story = SimulatedRun(schedule)
-    assert story.result.eventually_up == {one.id for one in story.world.servers}
-    assert story.result.exit_code in (0, 4)
+
+    run = SimulatedRun(schedule)
+
+    assert run.result.eventually_up == {server.id for server in run.world.servers}
+    assert run.result.exit_code in (0, 4)
 
 
-@pytest.mark.parametrize("at", [0.5, 1.0, 1.5])
-def test_a_roll_finishes_if_the_laptop_sleeps_during_the_checks_before_a_stop(at: float) -> None:
-    sleeps = Fault(FaultKind.TOOL_SUSPENDED, delay_s=at, duration_s=900.0)
-    calm = Schedule(
-        (BrokerBehaviour(),) * 3,
+@pytest.mark.parametrize("delay_s", [0.5, 1.0, 1.5])
+def test_a_roll_finishes_if_the_laptop_sleeps_during_the_checks_before_a_stop(
+    delay_s: float,
+) -> None:
+    suspension = Fault(FaultKind.TOOL_SUSPENDED, delay_s=delay_s, duration_s=900.0)
+    schedule = Schedule(
+        brokers=(BrokerBehaviour(),) * 3,
         registry=KRAFT,
         check_count=1,
         plan_size=1,
         unhealthy_time_limit_s=600.0,
     )
-    assert SimulatedRun(replace(calm, faults=(sleeps,))).result.exit_code == 0
+
+    assert SimulatedRun(replace(schedule, faults=(suspension,))).result.exit_code == 0
 
 
-@pytest.mark.parametrize("late_s", [0.0, 4.0])
-def test_broker_death_during_a_second_slow_lock_check_blocks_the_stop(
-    late_s: float,
+@pytest.mark.parametrize(
+    "delays_by_check",
+    [{3: 15.0}, {3: 4.0, 4: 15.0}],
+    ids=["one slow lock check", "the previous lock check was also slow"],
+)
+def test_broker_that_crashes_during_a_slow_lock_check_blocks_the_stop(
+    delays_by_check: dict[int, float],
 ) -> None:
-    """The broker that dies is the lock's coordinator, so its failure delays a lock check.
-
-    With ``late_s``, the previous lock check was also slow, for an unrelated reason.
-    """
+    """The broker that crashes is the lock's coordinator, so its failure delays a lock check."""
     world = World(Schedule(brokers=(HEALTHY_BROKER,) * 3, registry=KRAFT))
     world.lock.release()
-    world.lock = MovingLock(world, {3: late_s, 4 if late_s else 3: 15.0})
-    assert world.run().exit_code == 3 and world.stops == []
+    world.lock = LockWithCrashingCoordinator(world, delays_by_check)
+
+    assert world.run().exit_code == 3
+    assert world.stops == []
 
 
-class MovingLock(RecordingLock):
-    """A lock that delays check number N by ``late[N]`` seconds.
+class LockWithCrashingCoordinator(RecordingLock):
+    """A lock that delays check number N by ``delays_by_check[N]`` seconds.
 
     Broker 3 dies during the last delayed check.
     """
 
-    def __init__(self, world: World, late: dict[int, float]) -> None:
+    def __init__(self, world: World, delays_by_check: dict[int, float]) -> None:
         super().__init__(world)
-        self._world, self._late, self._asked = world, late, 0
+        self._world = world
+        self._delays_by_check = delays_by_check
+        self._check_count = 0
 
     def ensure_held(self) -> bool:
-        self._asked += 1
-        if self._asked == max(self._late):
+        self._check_count += 1
+        if self._check_count == max(self._delays_by_check):
             self._world.servers[2].crash(self._world.servers[2].jvm)
-        self._clock.sleep(self._late.get(self._asked, 0.0))
+        self._clock.sleep(self._delays_by_check.get(self._check_count, 0.0))
         return super().ensure_held()
 
 
 def test_brief_ssh_outage_after_reacquiring_the_lock_does_not_abort_the_run() -> None:
-    calm = Schedule(brokers=(HEALTHY_BROKER,) * 4, registry=KRAFT, unhealthy_time_limit_s=600.0)
-    first, second, *_ = SimulatedRun(calm).world.stops
-    at = second.at - first.at - 1.0
+    schedule = Schedule(brokers=(HEALTHY_BROKER,) * 4, registry=KRAFT, unhealthy_time_limit_s=600.0)
+    first_stop, second_stop, *_ = SimulatedRun(schedule).world.stops
+    delay_s = second_stop.at - first_stop.at - 1.0  # just before the second stop
     faults = (
-        Fault(kind=FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=at),
-        Fault(kind=FaultKind.SSH_REFUSED, node_index=3, after_stop=1, delay_s=at, duration_s=5.0),
+        Fault(kind=FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=delay_s),
+        Fault(
+            kind=FaultKind.SSH_REFUSED, node_index=3, after_stop=1, delay_s=delay_s, duration_s=5.0
+        ),
     )
-    assert SimulatedRun(replace(calm, faults=faults)).result.exit_code == 0
+
+    assert SimulatedRun(replace(schedule, faults=faults)).result.exit_code == 0
 
 
 @pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
-@pytest.mark.parametrize("lasts", [100.0, 1500.0])
-def test_broker_is_started_if_ssh_is_lost_during_its_task(lasts: float, registry: str) -> None:
+@pytest.mark.parametrize("outage_s", [100.0, 1500.0])
+def test_broker_is_started_if_ssh_is_lost_during_its_task(outage_s: float, registry: str) -> None:
     """Either the run or the guard may start the broker."""
-    away, job = (
-        after_stop(FaultKind.SSH_REFUSED, delay_s=10.0, duration_s=lasts),
-        TaskBehaviour(duration_s=30.0),
-    )
-    story = SimulatedRun(Schedule(registry=registry, plan_size=1, post_stop=job, faults=(away,)))
-    assert 1 in story.result.eventually_up
-    assert story.result.exit_code == 0 or lasts > 1000.0
+    outage = fault_after_first_stop(FaultKind.SSH_REFUSED, delay_s=10.0, duration_s=outage_s)
+    task = TaskBehaviour(duration_s=30.0)
+
+    run = SimulatedRun(Schedule(registry=registry, plan_size=1, post_stop=task, faults=(outage,)))
+
+    assert 1 in run.result.eventually_up
+    if outage_s <= 1000.0:  # the run may give up during a longer outage
+        assert run.result.exit_code == 0
 
 
 @pytest.mark.parametrize(
-    "job", [TaskBehaviour(duration_s=20.0), TaskBehaviour(duration_s=20.0, on_host=True)]
+    "task", [TaskBehaviour(duration_s=20.0), TaskBehaviour(duration_s=20.0, on_host=True)]
 )
-def test_a_broker_whose_task_is_cut_off_by_a_kill_is_started(job: TaskBehaviour) -> None:
+def test_guard_starts_the_broker_if_the_run_is_killed_during_its_task(task: TaskBehaviour) -> None:
     kill = Signal(after_stop=1, delay_s=10.0, kill=True)
-    story = SimulatedRun(Schedule(plan_size=1, post_stop=job, signals=(kill,)))
-    assert story.result.eventually_up == {1, 2} and story.world.starts == []
+
+    run = SimulatedRun(Schedule(plan_size=1, post_stop=task, signals=(kill,)))
+
+    assert run.result.eventually_up == {1, 2}
+    assert run.world.starts == []
 
 
 def test_a_broker_that_stops_for_20_minutes_is_started_though_the_run_was_killed() -> None:
@@ -1263,167 +1464,192 @@ def test_a_broker_that_stops_for_20_minutes_is_started_though_the_run_was_killed
             signals=(kill,),
         )
     )
+
     world.run()
+
     world.clock.sleep(1200.0)
+
     assert world.servers[0].registered
 
 
-def test_externally_stopped_broker_is_reported_unless_the_registry_is_unreachable() -> None:
-    four = kraft(brokers=(HEALTHY_BROKER,) * 4)
-    for fault, named in (
-        (after_stop(FaultKind.CRASHES, node_index=2, delay_s=15.0), [3]),
-        (after_stop(FaultKind.REGISTRY_UNREACHABLE, delay_s=15.0, duration_s=900.0), []),
-    ):
-        world = SimulatedRun(replace(four, faults=(fault,))).world
-        told = [line for line in world.console.lines if "has not stopped it" in line]
-        assert [world.hosts[one - 1].start_by_hand in told[0] for one in named] == [True] * len(
-            told
-        )
+def test_broker_that_went_down_on_its_own_is_reported_with_its_start_command() -> None:
+    crash = fault_after_first_stop(FaultKind.CRASHES, node_index=2, delay_s=15.0)
+
+    world = SimulatedRun(kraft_schedule(brokers=(HEALTHY_BROKER,) * 4, faults=(crash,))).world
+
+    (message,) = [line for line in world.console.lines if "has not stopped it" in line]
+    assert world.hosts[2].start_by_hand in message
+
+
+def test_unreachable_registry_is_not_reported_as_an_externally_stopped_broker() -> None:
+    outage = fault_after_first_stop(FaultKind.REGISTRY_UNREACHABLE, delay_s=15.0, duration_s=900.0)
+
+    world = SimulatedRun(kraft_schedule(brokers=(HEALTHY_BROKER,) * 4, faults=(outage,))).world
+
+    assert "has not stopped it" not in world.output
 
 
 @pytest.mark.parametrize(
-    "gap",
+    ("pre_stop", "faults"),
     [
-        {"pre_stop": TaskBehaviour(duration_s=300.0)},
-        {
-            "faults": (
-                Fault(
-                    kind=FaultKind.SSH_TIMES_OUT,
-                    node_index=1,
-                    after_stop=1,
-                    delay_s=100.0,
-                    duration_s=300.0,
+        pytest.param(TaskBehaviour(duration_s=300.0), (), id="during a long task"),
+        pytest.param(
+            None,
+            (
+                fault_after_first_stop(
+                    FaultKind.SSH_TIMES_OUT, node_index=1, delay_s=100.0, duration_s=300.0
                 ),
-            )
-        },
-        {
-            "faults": (
-                Fault(kind=FaultKind.TOOL_SUSPENDED, after_stop=1, delay_s=112.0, duration_s=300.0),
-            )
-        },
+            ),
+            id="during an SSH outage",
+        ),
+        pytest.param(
+            None,
+            (fault_after_first_stop(FaultKind.TOOL_SUSPENDED, delay_s=112.0, duration_s=300.0),),
+            id="while the tool is suspended",
+        ),
     ],
 )
-@pytest.mark.parametrize("dies_at", [225.0, 250.0, 275.0, 300.0, 325.0])
+@pytest.mark.parametrize("crash_delay_s", [225.0, 250.0, 275.0, 300.0, 325.0])
 def test_crash_loop_that_began_between_checks_blocks_the_next_stop(
-    gap: dict[str, Any], dies_at: float
+    pre_stop: TaskBehaviour | None, faults: tuple[Fault, ...], crash_delay_s: float
 ) -> None:
     """The crashing broker is up and in sync for most of each minute."""
-    crashing = BrokerBehaviour(crashes_after_s=(60.0,) * 200, restarts_on_crash=True)
+    crash_loop = BrokerBehaviour(crashes_after_s=(60.0,) * 200, restarts_on_crash=True)
     schedule = Schedule(
-        brokers=(HEALTHY_BROKER, HEALTHY_BROKER, crashing),
+        brokers=(HEALTHY_BROKER, HEALTHY_BROKER, crash_loop),
         registry=KRAFT,
         check_count=12,
         check_interval_s=10.0,
         unhealthy_time_limit_s=1200.0,
     )
-    dies = Fault(kind=FaultKind.CRASHES, node_index=2, after_stop=1, delay_s=dies_at)
-    story = SimulatedRun(replace(schedule, **{**gap, "faults": (*gap.get("faults", ()), dies)}))
-    assert story.world.stopped_ids == [1]
+    crash = Fault(kind=FaultKind.CRASHES, node_index=2, after_stop=1, delay_s=crash_delay_s)
+
+    run = SimulatedRun(replace(schedule, pre_stop=pre_stop, faults=(*faults, crash)))
+
+    assert run.world.stopped_ids == [1]
 
 
 def test_broker_that_left_while_metrics_were_read_blocks_the_stop() -> None:
     """With ZooKeeper and unreachable listeners, membership is read again after the metrics."""
-    restarted = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=1, delay_s=27.0)
-    natures = (
+    external_restart = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=1, delay_s=27.0)
+    behaviours = (
         HEALTHY_BROKER,
         BrokerBehaviour(exits_after_s=8.0),
         BrokerBehaviour(response_time_s=6.0),
     )
     schedule = Schedule(
-        brokers=natures,
+        brokers=behaviours,
         check_count=3,
         check_interval_s=10.0,
         unhealthy_time_limit_s=600.0,
-        faults=(restarted,),
+        faults=(external_restart,),
     )
     world = SimulatedRun(schedule).world
+
     assert world.stops[0].at > world.servers[1].jvm.registered_at
 
 
 def test_broker_restarted_again_externally_is_not_reported_as_down() -> None:
     """The broker recovers, and the cluster is unhealthy at the end for an unrelated reason."""
-    by_others = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, after_stop=2, delay_s=9.0)
-    refused = Fault(
+    external_restart = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, after_stop=2, delay_s=9.0)
+    failing_check = Fault(
         kind=FaultKind.CHECK_COMMAND_FAILS, after_stop=2, delay_s=8.0, duration_s=30_000.0
     )
-    story = SimulatedRun(
+
+    run = SimulatedRun(
         Schedule(
-            brokers=(HEALTHY_BROKER,) * 3, unhealthy_time_limit_s=100.0, faults=(by_others, refused)
+            brokers=(HEALTHY_BROKER,) * 3,
+            unhealthy_time_limit_s=100.0,
+            faults=(external_restart, failing_check),
         )
     )
-    assert story.result.exit_code == 4 and "may be DOWN: none" in story.world.output
+
+    assert run.result.exit_code == 4
+    assert "may be DOWN: none" in run.world.output
 
 
 def test_guard_starts_a_broker_whose_only_start_hangs() -> None:
-    hangs = BrokerBehaviour(
+    start_hangs = BrokerBehaviour(
         start_attempts=(CommandBehaviour(takes_effect=False, exits_after_s=None),)
     )
-    assert SimulatedRun(
-        Schedule(brokers=(hangs, HEALTHY_BROKER), plan_size=1)
-    ).result.eventually_up == {1, 2}
+
+    run = SimulatedRun(Schedule(brokers=(start_hangs, HEALTHY_BROKER), plan_size=1))
+
+    assert run.result.eventually_up == {1, 2}
 
 
-@pytest.mark.parametrize("lasts", [55.0, 60.0, 65.0])
-def test_broker_that_exited_during_a_zookeeper_outage_is_started_again(lasts: float) -> None:
-    away = after_stop(FaultKind.ZOOKEEPER_DOWN, delay_s=1.0, duration_s=lasts)
-    schedule = Schedule(brokers=(BrokerBehaviour(needs_zookeeper=True),) * 3, faults=(away,))
+@pytest.mark.parametrize("outage_s", [55.0, 60.0, 65.0])
+def test_broker_that_exited_during_a_zookeeper_outage_is_started_again(outage_s: float) -> None:
+    outage = fault_after_first_stop(FaultKind.ZOOKEEPER_DOWN, delay_s=1.0, duration_s=outage_s)
+    schedule = Schedule(brokers=(BrokerBehaviour(needs_zookeeper=True),) * 3, faults=(outage,))
+
     assert SimulatedRun(schedule).result.eventually_up == {1, 2, 3}
 
 
 def test_background_threads_print_nothing_after_the_final_message() -> None:
     """As in `main`, the final message follows the release of the lock, which takes time."""
-    world = World(kraft(plan_size=1))
+    world = World(kraft_schedule(plan_size=1))
 
-    def speak() -> None:
+    def warn_forever() -> None:
         while True:
             world.clock.sleep(0.01)
             world.report.warn("still at work", code="still-at-work")
 
-    world.clock.start_thread(speak)
+    world.clock.start_thread(warn_forever)
+
     assert world.run().exit_code == 0
     assert world.ending.code == "done"
 
 
 def test_broker_whose_stop_takes_effect_after_its_neighbour_left_is_started() -> None:
     """The guard starts the broker: the run aborted, as the stop seemed to hit another node."""
-    late = CommandBehaviour(effect_after_s=80.0, exits_after_s=20.0, stops_nodes="all")
-    both = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes="all"))
-    natures = (
-        BrokerBehaviour(unregisters_after_s=20.0, stop=late, process_search_s=2.0),
+    delayed_stop = CommandBehaviour(effect_after_s=80.0, exits_after_s=20.0, stops_nodes=ALL_NODES)
+    stops_both = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES))
+    behaviours = (
+        BrokerBehaviour(unregisters_after_s=20.0, stop=delayed_stop, process_search_s=2.0),
         BrokerBehaviour(response_time_s=1.5, coordinator_load_s=60.0),
-        both,
-        both,
+        stops_both,
+        stops_both,
     )
-    story = SimulatedRun(
-        kraft(
-            brokers=natures, max_unavailable=2, nodes_on_first_host=2, unhealthy_time_limit_s=600.0
+
+    run = SimulatedRun(
+        kraft_schedule(
+            brokers=behaviours,
+            max_unavailable=2,
+            nodes_on_first_host=2,
+            unhealthy_time_limit_s=600.0,
         )
     )
-    for promise in INVARIANTS:
-        promise(story)
-    assert 1 in story.result.eventually_up
+
+    assert_invariants(run)
+
+    assert 1 in run.result.eventually_up
 
 
 def test_kill_after_the_clean_shutdown_marker_is_not_an_unclean_shutdown() -> None:
-    killed = CommandBehaviour(
+    killing_stop = CommandBehaviour(
         exits_after_s=None, kills_after_s=12.0, kill_delay_s=5.0, is_visible_on_host=False
     )
-    nature = BrokerBehaviour(
+    behaviour = BrokerBehaviour(
         stops_responding_after_s=5.0,
         exits_after_s=8.0,
         catch_up_s=0.0,
-        stop=killed,
+        stop=killing_stop,
         response_time_s=12.0,
     )
-    story = SimulatedRun(Schedule(brokers=(nature, nature), check_count=1, uses_exporters=True))
-    assert story.world.stops[0].jvm.wrote_clean_shutdown_file  # type: ignore[union-attr]
-    assert "had an unclean shutdown" not in story.world.output
+
+    run = SimulatedRun(Schedule(brokers=(behaviour, behaviour), check_count=1, uses_exporters=True))
+
+    assert run.world.stops[0].jvm.wrote_clean_shutdown_file  # type: ignore[union-attr]
+    assert "had an unclean shutdown" not in run.world.output
 
 
 def test_each_long_ssh_outage_requires_a_new_streak() -> None:
     """Broker 3 crashes every minute, and is up between the crashes."""
-    silent = partial(after_stop, FaultKind.SSH_REFUSED, node_index=1, duration_s=300.0)
-    schedule = kraft(
+    ssh_outage = partial(
+        fault_after_first_stop, FaultKind.SSH_REFUSED, node_index=1, duration_s=300.0
+    )
+    schedule = kraft_schedule(
         brokers=(
             HEALTHY_BROKER,
             HEALTHY_BROKER,
@@ -1434,53 +1660,70 @@ def test_each_long_ssh_outage_requires_a_new_streak() -> None:
         unhealthy_time_limit_s=1200.0,
         replication_factor=3,
         faults=(
-            silent(delay_s=100.0),
-            silent(delay_s=500.0),
-            after_stop(FaultKind.CRASHES, node_index=2, delay_s=640.0),
+            ssh_outage(delay_s=100.0),
+            ssh_outage(delay_s=500.0),
+            fault_after_first_stop(FaultKind.CRASHES, node_index=2, delay_s=640.0),
         ),
     )
     world = SimulatedRun(schedule).world
-    (stop,) = (sent for sent in world.stops if sent.server.id == 2)
-    born = max(life.started_at for life in world.servers[2].jvms if life.started_at <= stop.at)
-    assert sum(began >= born for began, _ in stop.checks) >= 12
+
+    (stop,) = (command for command in world.stops if command.server.id == 2)
+    launch_times = [jvm.started_at for jvm in world.servers[2].jvms if jvm.started_at <= stop.at]
+    checks_since_launch = [began_at for began_at, _ in stop.checks if began_at >= max(launch_times)]
+
+    assert len(checks_since_launch) >= schedule.check_count
 
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
-def test_a_stop_that_hit_a_neighbour_is_not_undone_by_a_restart(registry: str) -> None:
-    nature = BrokerBehaviour(
+def test_start_command_does_not_restart_a_broker_whose_stop_hit_its_neighbour(
+    registry: str,
+) -> None:
+    behaviour = BrokerBehaviour(
         start_is_restart=True, stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=OTHER_NODE)
     )
-    story = SimulatedRun(
-        Schedule(brokers=(nature, nature, HEALTHY_BROKER), registry=registry, nodes_on_first_host=2)
+
+    run = SimulatedRun(
+        Schedule(
+            brokers=(behaviour, behaviour, HEALTHY_BROKER), registry=registry, nodes_on_first_host=2
+        )
     )
-    assert [len(server.jvms) for server in story.world.servers[:3]] == [1, 2, 1]
-    assert story.result.exit_code == 4
+
+    # Only the neighbour, broker 2, has had a second process.
+    assert [len(server.jvms) for server in run.world.servers[:3]] == [1, 2, 1]
+    assert run.result.exit_code == 4
 
 
 def test_guard_starts_an_abandoned_broker_while_its_batch_continues() -> None:
     """Broker 1's stop takes effect after the time limit, during broker 2's two-hour task."""
-    late = BrokerBehaviour(stop=CommandBehaviour(effect_after_s=900.0, exits_after_s=901.0))
+    delayed_stop = BrokerBehaviour(stop=CommandBehaviour(effect_after_s=900.0, exits_after_s=901.0))
     task = TaskBehaviour(duration_s=7200.0, on_host=True)
     schedule = replace(
         FOUR_BROKERS_IN_PAIRS,
-        brokers=(late, *FOUR_BROKERS_IN_PAIRS.brokers[1:]),
+        brokers=(delayed_stop, *FOUR_BROKERS_IN_PAIRS.brokers[1:]),
         unhealthy_time_limit_s=600.0,
         post_stop=task,
     )
-    story = SimulatedRun(schedule)
-    first, second = story.world.servers[0].jvms
-    assert first.exited_at is not None and second.started_at - first.exited_at < 60.0
+
+    run = SimulatedRun(schedule)
+
+    old_jvm, new_jvm = run.world.servers[0].jvms
+
+    assert old_jvm.exited_at is not None
+    assert new_jvm.started_at - old_jvm.exited_at < 60.0
 
 
 def test_no_broker_is_stopped_if_heartbeats_cannot_be_sent() -> None:
     """The heartbeat thread cannot be started, but threads are available again for the stop."""
-    held = Fault(FaultKind.REPORT_WRITE_BLOCKS, delay_s=1.0, duration_s=1.0)
-    none = Fault(FaultKind.THREADS_EXHAUSTED, delay_s=5.0, duration_s=0.6)
+    slow_report_write = Fault(FaultKind.REPORT_WRITE_BLOCKS, delay_s=1.0, duration_s=1.0)
+    no_threads = Fault(FaultKind.THREADS_EXHAUSTED, delay_s=5.0, duration_s=0.6)
     schedule = replace(
         FOUR_BROKERS_IN_PAIRS,
         max_unavailable=1,
         post_stop=TaskBehaviour(duration_s=900.0),
-        faults=(held, none),
+        faults=(slow_report_write, no_threads),
     )
-    story = SimulatedRun(schedule)
-    assert not story.world.stops and "[no-more-threads]" in story.world.output
+
+    run = SimulatedRun(schedule)
+
+    assert not run.world.stops
+    assert "[no-more-threads]" in run.world.output

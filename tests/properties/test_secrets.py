@@ -16,31 +16,38 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.text import has_secret
 from tests.simulation.cli_world import BASE_ARGUMENTS, CliWorld, SimulatedHostFactory
-from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule, every_attempt
+from tests.simulation.schedule import BrokerBehaviour, Schedule
+from tests.support.worlds.schedules import NEVER_STARTS
 
 SECRET = "hunter2"
-# Each begins with `false`, because --notify and --check-command really run.
-TEXTS = (
+# Each value begins with `false`, because --notify and --check-command really run.
+VALUES_WITH_SECRET = (
     f"false --token {SECRET}",
     f"false --token {SECRET} {{broker_id}}",
     f"false --token '{SECRET}",
     f"false curl -H 'X-Api-Key: {SECRET}' -u \\\n  me:{SECRET} SECRET_KEY=ab,{SECRET}",
 )
-OPTIONS = [action.option_strings[-1] for action in make_parser()._actions if action.nargs != 0]
-FILES = ("--report=report.json", "--report-html=report.html", "--metrics-file=metrics.prom")
-NOTIFY = "--notify=cat >> notifications"
+OPTIONS_WITH_VALUES = [
+    action.option_strings[-1] for action in make_parser()._actions if action.nargs != 0
+]
+OUTPUT_FILE_OPTIONS = (
+    "--report=report.json",
+    "--report-html=report.html",
+    "--metrics-file=metrics.prom",
+)
+NOTIFY_OPTION = "--notify=cat >> notifications"
 SHORT_RUN = ("--check-count=1", "--check-interval=30", "--unhealthy-time-limit=60")
-THREE = Schedule(brokers=(BrokerBehaviour(),) * 3)
+THREE_BROKERS = Schedule(brokers=(BrokerBehaviour(),) * 3)
 
 
 class WorldWithOutputs(CliWorld):
     """A world that also prints the plan, runs the hooks, and writes files and notifications."""
 
-    cluster: tuple[str, ...] = BASE_ARGUMENTS
+    cluster_arguments: tuple[str, ...] = BASE_ARGUMENTS
 
     def _setup(self, argv: list[str]) -> Setup:
         self.report.verbose = 2
-        argv = [*self.cluster, *self.arguments]
+        argv = [*self.cluster_arguments, *self.arguments]
         setup = make_setup(parse(argv), argv, {}, None, self.report)
         setup.follow()
         hosts = SimulatedHostFactory(**{**vars(setup.hosts), "clock": self.clock}, world=self)
@@ -51,16 +58,27 @@ class WorldWithOutputs(CliWorld):
         main._show_plan(setup, roll, controller)
         return roll
 
-    def outputs(self, *words: str) -> dict[str, str]:
+    def run_and_collect_outputs(self, *arguments: str) -> dict[str, str]:
         """Run in the current directory. Return the screen output and each file's text, by name."""
         with suppress(SystemExit):
             try:
-                self.run_cli(*FILES, *SHORT_RUN, *words)
+                self.run_cli(*OUTPUT_FILE_OPTIONS, *SHORT_RUN, *arguments)
             except RollingRestartError as error:
                 self.report.end(Outcome(error.status, str(error), error.code))
         self.report.close()
         files = {path.name: path.read_text() for path in Path().iterdir() if path.is_file()}
-        return {"screen": "".join(self.console.lines), **files}
+        return {"screen": self.output, **files}
+
+
+def use_cluster_file(world: WorldWithOutputs, settings: dict[str, str]) -> None:
+    cluster = {"broker_list": ["n1:9092"], "rolling_restart": settings}
+    Path("clusters/main.yaml").write_text(json.dumps({"clusters": {"east": cluster}}))
+    world.cluster_arguments = (
+        "-t=main",
+        "-c=east",
+        "--discovery-base-path=clusters",
+        "--no-confirm",
+    )
 
 
 @pytest.fixture(autouse=True)
@@ -68,55 +86,61 @@ def _empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
-@pytest.mark.parametrize("text", TEXTS, ids=["valid", "placeholder", "unclosed quote", "lines"])
+@pytest.mark.parametrize(
+    "value", VALUES_WITH_SECRET, ids=["valid", "placeholder", "unclosed quote", "several lines"]
+)
 @pytest.mark.parametrize("source", ["command line", "cluster file"])
-def test_secret_in_any_option_is_in_no_output(
-    source: str, text: str, capfd: pytest.CaptureFixture[str]
+def test_no_option_leaks_a_secret_into_any_output(
+    source: str, value: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
     Path("clusters").mkdir()
     leaks = []
-    written: set[str] = set()
-    for option in OPTIONS:
-        world = WorldWithOutputs(THREE)
-        words = [NOTIFY, f"{option}={text}"]
+    output_names: set[str] = set()
+    for option in OPTIONS_WITH_VALUES:
+        world = WorldWithOutputs(THREE_BROKERS)
         if source == "cluster file":
-            cluster = {"broker_list": ["n1:9092"], "rolling_restart": {option[2:]: text}}
-            Path("clusters/main.yaml").write_text(json.dumps({"clusters": {"east": cluster}}))
-            world.cluster = ("-t=main", "-c=east", "--discovery-base-path=clusters", "--no-confirm")
-            words = [] if option == "--notify" else [NOTIFY]
-        outputs = world.outputs("--broker-ids=1", *words)
-        written |= outputs.keys()
+            use_cluster_file(world, settings={option.removeprefix("--"): value})
+            arguments = [] if option == "--notify" else [NOTIFY_OPTION]
+        else:
+            arguments = [NOTIFY_OPTION, f"{option}={value}"]
+        outputs = world.run_and_collect_outputs("--broker-ids=1", *arguments)
+        output_names |= outputs.keys()
         for name in outputs.keys() - {"screen"}:
             Path(name).unlink()
         outputs["streams"] = "".join(capfd.readouterr())
         leaks += [(option, name) for name, output in outputs.items() if SECRET in output]
+
     assert leaks == []
     # A cluster file that contains a recognized secret is rejected, so that run writes no files.
-    if source == "command line" or not has_secret(text):
-        assert written >= {"report.json", "report.html", "metrics.prom", "notifications"}
+    if source == "command line" or not has_secret(value):
+        assert output_names >= {"report.json", "report.html", "metrics.prom", "notifications"}
 
 
 def test_start_command_is_usable_on_the_screen_and_masked_elsewhere() -> None:
-    start = f"TOKEN={SECRET} service kafka start"
-    broken = BrokerBehaviour(
-        start_attempts=every_attempt(CommandBehaviour(takes_effect=False, exit_code=1))
-    )
-    world = WorldWithOutputs(replace(THREE, brokers=(broken,) * 3))
-    outputs = world.outputs(NOTIFY, f"--start-command={start}")
+    start_command = f"TOKEN={SECRET} service kafka start"
+    world = WorldWithOutputs(replace(THREE_BROKERS, brokers=(NEVER_STARTS,) * 3))
+    outputs = world.run_and_collect_outputs(NOTIFY_OPTION, f"--start-command={start_command}")
+
     assert [name for name, output in outputs.items() if SECRET in output] == ["screen"]
     (advice,) = (line for line in world.console.lines if "start it: " in line)
     assert f"`{world.roll.hosts[1].start_by_hand}`" in advice
 
 
-def test_ordinary_names_and_settings_are_masked_in_no_output() -> None:
+def test_ordinary_names_and_settings_are_never_masked() -> None:
     Path("clusters").mkdir()
     Path("clusters/main.yaml").write_text('{"clusters": {"prod-auth": {"broker_list": ["n1:1"]}}}')
-    world = WorldWithOutputs(THREE)
-    world.cluster = ("-t=main", "-c=prod-auth", "--discovery-base-path=clusters", "--no-confirm")
-    running = {"ssl.keystore.password": None, "listeners": "OAUTH://n1:9093"}
-    world.settings_of = lambda _server: running
+    world = WorldWithOutputs(THREE_BROKERS)
+    world.cluster_arguments = (
+        "-t=main",
+        "-c=prod-auth",
+        "--discovery-base-path=clusters",
+        "--no-confirm",
+    )
+    running_settings = {"ssl.keystore.password": None, "listeners": "OAUTH://n1:9093"}
+    world.settings_of = lambda _server: running_settings
     world.file_of = lambda _server: {"listeners": "OAUTH://n1:9094"}
-    outputs = world.outputs(NOTIFY, "--broker-ids=1")
+    outputs = world.run_and_collect_outputs(NOTIFY_OPTION, "--broker-ids=1")
+
     assert [name for name, output in outputs.items() if "***" in output] == []
     assert "ssl.keystore.password: (hidden)" in outputs["report.html"]
     assert "prod-auth: the rolling restart" in outputs["notifications"]
@@ -124,11 +148,9 @@ def test_ordinary_names_and_settings_are_masked_in_no_output() -> None:
 
 def test_resume_command_is_not_masked() -> None:
     """Together, the two option values resemble `curl -u user:password`."""
-    words = ("--check-command=true curl", "--process-pattern=java -u 1000:1000")
-    broken = BrokerBehaviour(
-        start_attempts=every_attempt(CommandBehaviour(takes_effect=False, exit_code=1))
-    )
-    world = WorldWithOutputs(replace(THREE, brokers=(broken,) * 3))
-    outputs = world.outputs(*words)
+    arguments = ("--check-command=true curl", "--process-pattern=java -u 1000:1000")
+    world = WorldWithOutputs(replace(THREE_BROKERS, brokers=(NEVER_STARTS,) * 3))
+    outputs = world.run_and_collect_outputs(*arguments)
+
     assert "'java -u 1000:1000' --broker-ids" in outputs["screen"]
     assert "'java -u 1000:1000' --broker-ids" in json.loads(outputs["report.json"])["resume"]

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.properties.every_line import LOOP, signals
+from tests.properties.every_line import MAIN_LOOP_FILES, runs_with_signal_at_each_line
 from tests.simulation.schedule import (
     BrokerBehaviour,
     CommandBehaviour,
@@ -40,28 +40,29 @@ SCHEDULES = [
 
 
 @pytest.mark.parametrize(
-    "schedule", SCHEDULES, ids=["good", "start fails", "stop fails", "task fails"]
+    "schedule", SCHEDULES, ids=["no failure", "start fails", "stop fails", "task fails"]
 )
 def test_signal_at_any_line_leaves_no_broker_down_and_gives_a_valid_exit_code(
     schedule: Schedule,
 ) -> None:
-    for number, world, end in signals(schedule):
-        if end is not None:
-            assert end.eventually_up == {1, 2}, number
-            assert end.exit_code in (0, 4, 128 + signal.SIGTERM), number
-            assert all(sent.server.id in end.up_at_exit for sent in world.stops), number
+    for position, world, result in runs_with_signal_at_each_line(schedule):
+        if result is not None:
+            assert result.eventually_up == {1, 2}, position
+            assert result.exit_code in (0, 4, 128 + signal.SIGTERM), position
+            assert all(stop.server.id in result.up_at_exit for stop in world.stops), position
         else:  # a run may exit without an outcome only if it stopped no broker
-            assert world.stops == [], number
+            assert world.stops == [], position
 
 
 def test_signal_in_an_unhealthy_cluster_does_not_suppress_the_outcome() -> None:
-    dies = Fault(FaultKind.CRASHES, node_index=1, after_stop=1, delay_s=2.0)
-    for number, world, end in signals(
-        Schedule(check_count=1, unhealthy_time_limit_s=20.0, faults=(dies,))
-    ):
-        assert end is not None or world.stops == [], number
+    crash = Fault(FaultKind.CRASHES, node_index=1, after_stop=1, delay_s=2.0)
+    schedule = Schedule(check_count=1, unhealthy_time_limit_s=20.0, faults=(crash,))
+
+    for position, world, result in runs_with_signal_at_each_line(schedule):
+        if world.stops:
+            assert result is not None, position
 
 
-@pytest.mark.parametrize("file", sorted(LOOP), ids=lambda file: Path(file).name)
+@pytest.mark.parametrize("file", sorted(MAIN_LOOP_FILES), ids=lambda file: Path(file).name)
 def test_traced_source_files_exist(file: str) -> None:
     assert Path(file).is_file()

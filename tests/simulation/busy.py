@@ -74,9 +74,9 @@ CONDITIONS = (
 
 
 def roll(
-    name: str, brokers: int, weather: BackgroundLoad, **overrides: Any
+    name: str, brokers: int, load: BackgroundLoad, **overrides: Any
 ) -> tuple[World, RunResult]:
     world = World(
-        replace(WORLDS[name], brokers=(BROKER,) * brokers, background_load=weather, **overrides)
+        replace(WORLDS[name], brokers=(BROKER,) * brokers, background_load=load, **overrides)
     )
     return world, world.run()

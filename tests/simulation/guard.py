@@ -123,7 +123,11 @@ class GuardScript(StrictAttributes):
         )
 
     def _is_stopping(self, server: "Server") -> bool:
-        return server.alive and server.jvm.is_stop_requested and server.behaviour.names_threads
+        return (
+            server.alive
+            and server.jvm.is_stop_requested
+            and server.behaviour.is_shutdown_detectable
+        )
 
     def _is_any_node_stopping(self) -> bool:
         return any(self._is_stopping(node) for node in self._machine.servers)

@@ -53,7 +53,7 @@ class MetadataSnapshot:
     It also records which brokers can really serve at that moment, regardless of the metadata.
     """
 
-    def __init__(self, nodes: Sequence[Server], copies: int) -> None:
+    def __init__(self, nodes: Sequence[Server], replication_factor: int) -> None:
         brokers = [node for node in nodes if node.is_broker]
         self.members = frozenset(node.id for node in brokers if node.czxid is not None)
         self.in_zookeeper_mode = frozenset(node.id for node in brokers if node.was_never_in_kraft)
@@ -62,7 +62,7 @@ class MetadataSnapshot:
         )
         self.in_sync = frozenset(node.id for node in brokers if node.in_sync)
         self._ids = [node.id for node in brokers]
-        self._replication_factor = copies
+        self._replication_factor = replication_factor
 
     def same_as(self, other: "MetadataSnapshot") -> bool:
         names = ("members", "in_zookeeper_mode", "serving", "in_sync")
@@ -100,12 +100,12 @@ def _assign_replicas(ids: list[int], replication_factor: int) -> list[tuple[int,
 class MetadataHistory(StrictAttributes):
     """Every version of the metadata, with the time when it took effect."""
 
-    def __init__(self, nodes: Sequence[Server], copies: int) -> None:
+    def __init__(self, nodes: Sequence[Server], replication_factor: int) -> None:
         self._nodes = nodes
-        self._replication_factor = copies
-        self._snapshots = [(0.0, MetadataSnapshot(nodes, copies))]
+        self._replication_factor = replication_factor
+        self._snapshots = [(0.0, MetadataSnapshot(nodes, replication_factor))]
 
-    def note(self, now: float) -> None:
+    def record(self, now: float) -> None:
         snapshot = MetadataSnapshot(self._nodes, self._replication_factor)
         if not snapshot.same_as(self._snapshots[-1][1]):
             self._snapshots.append((now, snapshot))

@@ -16,13 +16,13 @@ HOLDER: dict[str, object] = {"user": "ann", "host": "here", "pid": 7, "since": "
 
 
 class RecordingLock(StrictAttributes):
-    def __init__(self, world: "World", note: str | None = "") -> None:
+    def __init__(self, world: "World", marker: str | None = "") -> None:
         self._world = world
         self._clock = world.clock
         # The lock was lost at some point between these two times.
         self.lost_between: tuple[float, float] | None = None
         self.held_at = 0.0  # when the lock was last confirmed to be ours
-        self.marker = note  # the recovery marker, or None if it could not be written
+        self.marker = marker  # the recovery marker, or None if it could not be written
         self._holding = ExitStack()
         self._lock: RunLock = self._holding.enter_context(world.registry.lock(HOLDER))
         self.loss = self._lock.loss

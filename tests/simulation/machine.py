@@ -195,19 +195,19 @@ class Machine(StrictAttributes):
         self._starts[server] += 1
         return attempts[number] if number < len(attempts) else CommandBehaviour()
 
-    def take_start(self, server: Server, deed: CommandBehaviour) -> None:
+    def take_start(self, server: Server, behaviour: CommandBehaviour) -> None:
         """Apply the effect of a start command, whether the tool or the guard ran it."""
-        if deed.kills_after_s is not None:
+        if behaviour.kills_after_s is not None:
             # The command times out, and kills the process that it started.
             self._clock.call_later(
-                deed.kills_after_s, partial(self._kill, server, deed.kill_delay_s)
+                behaviour.kills_after_s, partial(self._kill, server, behaviour.kill_delay_s)
             )
         if (
-            deed.is_effective
+            behaviour.is_effective
             and not _is_active_without_process(server)
             and server not in self.listed_as_started
         ):
-            self._clock.call_later(deed.effect_after_s, server.launch)
+            self._clock.call_later(behaviour.effect_after_s, server.launch)
 
     def _kill(self, server: Server, delay_s: float) -> None:
         jvm = server.jvm
@@ -226,12 +226,12 @@ class Machine(StrictAttributes):
         self._clock.call_later(task.duration_s, partial(self._world.on_task_finished, server, task))
         return program
 
-    def reboot(self, asked: Server, seconds: float) -> None:
+    def reboot(self, target: Server, seconds: float) -> None:
         """Reboot the machine. Nodes whose units are enabled start on boot."""
         for server in self.servers:
             server.crash(server.jvm)
         self.become_unreachable(seconds, is_slow=False)
-        self._clock.call_later(seconds, partial(self._boot, asked))
+        self._clock.call_later(seconds, partial(self._boot, target))
 
     def _boot(self, target: Server) -> None:
         self.boots += 1
@@ -275,10 +275,10 @@ class Machine(StrictAttributes):
 
     def _unit(self, server: Server, _name: str = "") -> Iterator[str]:
         yield from self._now(server)
-        yield from self._say_unit(server)
+        yield from self._unit_lines(server)
         yield "script yes"
 
-    def _say_unit(self, server: Server) -> Iterator[str]:
+    def _unit_lines(self, server: Server) -> Iterator[str]:
         """Yield the unit's properties from systemd. A hidden node is not run by systemd."""
         jvm = server.jvm
         behaviour = server.behaviour
@@ -325,7 +325,7 @@ class Machine(StrictAttributes):
         yield "space pid:[1]"
         if server in self.listed_as_started:
             yield "openrc started"
-        yield from self._say_unit(server)
+        yield from self._unit_lines(server)
         for other in self.servers:
             if other.alive and other.behaviour.is_process_visible:
                 yield from self._java_lines(other, other.jvm)
@@ -340,7 +340,7 @@ class Machine(StrictAttributes):
         yield f"cgroup /system.slice/{unit_of(server)}.service"
         yield f"version {server.version}"
         yield from self._settings_lines(server)
-        if server.behaviour.names_threads:
+        if server.behaviour.is_shutdown_detectable:
             yield f"stopping {'yes' if jvm.is_stop_requested else 'no'}"
 
     def _settings_lines(self, server: Server) -> Iterator[str]:

@@ -25,9 +25,14 @@ class Node(Server):
     healthy_states = (RUNNING, PENDING_CONTROLLED_SHUTDOWN)
 
     def __init__(
-        self, world: "World", place: int, nature: BrokerBehaviour, is_broker: bool, is_voter: bool
+        self,
+        world: "World",
+        index: int,
+        behaviour: BrokerBehaviour,
+        is_broker: bool,
+        is_voter: bool,
     ) -> None:
-        super().__init__(world, place, nature)
+        super().__init__(world, index, behaviour)
         self.is_broker = is_broker
         self.is_voter = is_voter
         self.votes = is_voter

@@ -118,7 +118,7 @@ class BrokerBehaviour(CompactRepr):
     coordinator_load_s: float = 0.0  # how long its coordinators load once it is a member (KRaft)
     process_search_s: float = 0.0  # how long the host takes to search for its process (KRaft)
     # The JVM names its threads, so the host can detect a controlled shutdown. Java 8 does not.
-    names_threads: bool = True
+    is_shutdown_detectable: bool = True
     # The host lets the guard keep running after the tool disconnects.
     guard_survives_logout: bool = True
     # The start command restarts a running broker, like `systemctl restart`.

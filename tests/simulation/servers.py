@@ -51,12 +51,12 @@ class Server(StrictAttributes):
     is_in_kraft = False
     was_never_in_kraft = False
 
-    def __init__(self, world: "World", place: int, nature: BrokerBehaviour) -> None:
-        self.id = place + 1
-        self.behaviour = nature
+    def __init__(self, world: "World", index: int, behaviour: BrokerBehaviour) -> None:
+        self.id = index + 1
+        self.behaviour = behaviour
         self._world = world
         self._clock = world.clock
-        started_at = self._clock.time - 5000 - place
+        started_at = self._clock.time - 5000 - index
         self.jvms = [
             SimulatedJvm(
                 pid=100 * self.id,
@@ -141,12 +141,12 @@ class Server(StrictAttributes):
         exited_after_s = unresponsive_after_s + behaviour.exits_after_s
         self._schedule_step(jvm, exited_after_s, lambda: self._exit_cleanly(jvm))
 
-    def crash(self, life: SimulatedJvm) -> None:
+    def crash(self, jvm: SimulatedJvm) -> None:
         """Crash the JVM. The broker stays registered until its session times out."""
-        if not life.alive:
+        if not jvm.alive:
             return
         self.last_disrupted_at = self._clock.time
-        self._exit(life)
+        self._exit(jvm)
         if self.should_run and self.behaviour.restarts_on_crash:
             self._clock.call_later(self.behaviour.restart_delay_s, self._auto_restart)
 

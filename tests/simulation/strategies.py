@@ -278,14 +278,14 @@ COORDINATOR_LOAD_TIMES_S = one_of(0.0, 10.0, 60.0)
 # A listener that is slower than these is always treated as unresponsive.
 RESPONSE_TIMES_S = one_of(0.0, 0.0, 0.5, 1.5)
 KRAFT_BEHAVIOURS = st.builds(
-    lambda behaviour, search_s, load_s, names_threads, response_s: replace(
+    lambda behaviour, search_s, load_s, is_shutdown_detectable, response_s: replace(
         behaviour,
         is_process_visible=True,
         metrics_cache_s=None,
         needs_zookeeper=False,
         process_search_s=search_s,
         coordinator_load_s=load_s,
-        names_threads=names_threads,
+        is_shutdown_detectable=is_shutdown_detectable,
         response_time_s=response_s,
     ),
     BROKER_BEHAVIOURS,

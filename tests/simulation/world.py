@@ -109,9 +109,9 @@ def make_nodes(world: "World") -> list[Node]:
 
 
 class Task(StrictAttributes):
-    def __init__(self, world: "World", job: TaskBehaviour, when: str) -> None:
+    def __init__(self, world: "World", task: TaskBehaviour, when: str) -> None:
         self._world = world
-        self._behaviour = job
+        self._behaviour = task
         self.when = when
 
     def run(self, host: str) -> None:
@@ -460,7 +460,7 @@ class World(StrictAttributes):
         if self.is_kraft:
             self.controllers.record_changes()
             self.groups.follow()
-        self.metadata.note(self.clock.now())
+        self.metadata.record(self.clock.now())
         if self.clients:
             self.clients.follow()
         if self._health_history[-1][1] != self.is_healthy:
@@ -509,7 +509,7 @@ class World(StrictAttributes):
             self.controller = next((server for server in self.servers if server.registered), None)
             self.record_state()
 
-    def record_reason_not_to_start(self, place: int) -> None:
+    def record_reason_not_to_start(self, index: int) -> None:
         """Record whether the tool has a reason not to send a start command to a broker.
 
         This is called each time the tool observes the broker.
@@ -517,10 +517,10 @@ class World(StrictAttributes):
         is_unreachable = (
             self.is_registry_down
             or self.is_registry_unreachable
-            or self.machine_of(self.servers[place]).is_down
+            or self.machine_of(self.servers[index]).is_down
         )
-        if is_unreachable or self.servers[place].alive or self.proxies[place].is_faulty:
-            self.start_exempt_at[place] = self.clock.now()
+        if is_unreachable or self.servers[index].alive or self.proxies[index].is_faulty:
+            self.start_exempt_at[index] = self.clock.now()
 
     # The tool's commands
     def on_stop_command(self, server: Server) -> None:
@@ -558,7 +558,7 @@ class World(StrictAttributes):
             proxy.fresh_responses = 0
         return fewest
 
-    def on_start_command(self, server: Server, deed: CommandBehaviour) -> None:
+    def on_start_command(self, server: Server, behaviour: CommandBehaviour) -> None:
         self.start_exempt_at[server.id - 1] = self.clock.now()
         now = self.clock.now()
         jvm = server.jvm if server.alive else None
@@ -567,9 +567,9 @@ class World(StrictAttributes):
                 server,
                 now,
                 jvm,
-                runs_until=now + deed.duration_s,
-                is_visible_on_host=deed.is_visible_on_host,
-                may_kill_until=now + deed.may_kill_for_s,
+                runs_until=now + behaviour.duration_s,
+                is_visible_on_host=behaviour.is_visible_on_host,
+                may_kill_until=now + behaviour.may_kill_for_s,
             )
         )
 
@@ -932,9 +932,9 @@ class World(StrictAttributes):
         watch.world = self
         return watch
 
-    def on_task_finished(self, server: Server, job: TaskBehaviour) -> None:
+    def on_task_finished(self, server: Server, task: TaskBehaviour) -> None:
         """Record the result of the --while-stopped command on a broker's host."""
-        if job.fails:
+        if task.fails:
             self.task_failures.append(self.clock.time)
         else:
             self.tasks_done.append(("post-stop", server.id))

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from tests.simulation.world import World
 
 TOOL_SESSION_S = 10.0  # kazoo's timeout
-ANSWER_S = 0.002  # how long ZooKeeper takes to respond
+RESPONSE_TIME_S = 0.002  # how long ZooKeeper takes to respond
 
 
 @dataclass(slots=True)
@@ -129,12 +129,12 @@ class Ensemble(StrictAttributes):
 class AsyncResult:
     """The pending result of an asynchronous request."""
 
-    def __init__(self, ensemble: Ensemble, clock: Any, question: Callable[[], Any]) -> None:
+    def __init__(self, ensemble: Ensemble, clock: Any, request: Callable[[], Any]) -> None:
         self._ensemble = ensemble
         self._clock = clock
-        self._request = question
+        self._request = request
         self._session = ensemble.session
-        self._due = clock.time + ANSWER_S + ensemble.round_trip
+        self._due = clock.time + RESPONSE_TIME_S + ensemble.round_trip
 
     def get(self, timeout: float = SIMULATION_TIMEOUT_S) -> Any:
         until = self._clock.now() + timeout

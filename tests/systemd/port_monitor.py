@@ -29,7 +29,7 @@ class PortMonitor:
         self._stop_event.set()
         self._thread.join(CONNECT_TIMEOUT * len(self._addresses) + 1)
 
-    def most_down(self) -> int:
+    def max_down_at_once(self) -> int:
         """Return the largest number of brokers that were down at the same time."""
         with self._lock:
             return max(map(len, self._down), default=0)

@@ -31,6 +31,6 @@ def test_each_host_reboots_once_and_its_broker_comes_back(fleet: Fleet) -> None:
 
     assert result.exit_code == 0, result.output
     assert result.output.count("the host rebooted") == 3
-    assert port_monitor.most_down() == 1
+    assert port_monitor.max_down_at_once() == 1
     new_boot_ids = {system.run(f"cat {BOOT_ID}") for system in fleet.systems.values()}
     assert len(old_boot_ids | new_boot_ids) == 6

@@ -60,7 +60,7 @@ def test_monthly_patching_is_silent_and_needs_only_its_sudoers_line(fleet: Fleet
             assert result.exit_code == 0
             assert result.output.strip() == ""
 
-    assert port_monitor.most_down() == 1
+    assert port_monitor.max_down_at_once() == 1
 
     for system in systems:
         assert system.run(f"cat {BOOT_ID}") not in boot_ids

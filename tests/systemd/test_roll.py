@@ -32,7 +32,7 @@ def assert_roll_restarts_each_once(fleet: Fleet, nodes: Sequence[Node], *options
     with fleet.port_monitor() as port_monitor:
         result = fleet.roll(*options)
     assert result.exit_code == 0, result.output
-    assert port_monitor.most_down() == 1
+    assert port_monitor.max_down_at_once() == 1
     for node in nodes:
         new_invocations = set(node.invocations()) - old_invocations[node.id]
         assert len(new_invocations) == 1, node.id

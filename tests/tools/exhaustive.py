@@ -1,4 +1,4 @@
-"""Check the promises against every single fault and every pair of faults in a small cluster.
+"""Check the invariants against every single fault and every pair of faults in a small cluster.
 
     python -m tests.tools.exhaustive DIRECTORY
 
@@ -13,6 +13,7 @@ schedules, their order and their results are deterministic.
 
 import argparse
 import json
+import math
 import sys
 import time
 from collections import Counter
@@ -40,10 +41,12 @@ from tests.simulation.world import KRAFT_ONLY_FAULTS
 # Seconds after a stop: during the shutdown, while the broker is down, after its start, and during
 # the wait for health. A broker exits after 2.2 s and is back after 6 s. Its post-stop task takes
 # 2 s.
-MOMENTS = (0.2, 3.0, 6.0, 12.0)
-BEFORE_S = 2.0  # the time of a fault before the first stop, measured from the start of the run
-LASTS_S = 20.0
-OF_ZOOKEEPER = (
+FAULT_DELAYS_S = (0.2, 3.0, 6.0, 12.0)
+INITIAL_FAULT_DELAY_S = (
+    2.0  # the time of a fault before the first stop, measured from the start of the run
+)
+FAULT_DURATION_S = 20.0
+ZOOKEEPER_FAULTS = (
     FaultKind.CRASHES,
     FaultKind.FREEZES,
     FaultKind.RESTARTED_EXTERNALLY,
@@ -58,7 +61,7 @@ OF_ZOOKEEPER = (
     FaultKind.LOCK_STOLEN,
     FaultKind.TOOL_SUSPENDED,
 )
-OF_BOTH = (
+COMMON_FAULTS = (
     FaultKind.CRASHES,
     FaultKind.FREEZES,
     FaultKind.RESTARTED_EXTERNALLY,
@@ -69,9 +72,9 @@ OF_BOTH = (
     FaultKind.LOCK_STOLEN,
     FaultKind.TOOL_SUSPENDED,
 )
-KINDS = {ZOOKEEPER: OF_ZOOKEEPER, KRAFT: (*OF_BOTH, *KRAFT_ONLY_FAULTS)}
+KINDS = {ZOOKEEPER: ZOOKEEPER_FAULTS, KRAFT: (*COMMON_FAULTS, *KRAFT_ONLY_FAULTS)}
 # These faults do not target a particular node.
-OF_ALL = (
+CLUSTER_WIDE_FAULTS = (
     FaultKind.ZOOKEEPER_DOWN,
     FaultKind.REGISTRY_UNREACHABLE,
     FaultKind.ALL_SESSIONS_EXPIRE,
@@ -81,7 +84,7 @@ OF_ALL = (
     FaultKind.QUORUM_LOST,
     FaultKind.METADATA_UNREADABLE,
 )
-OF_VOTERS = (FaultKind.VOTER_CRASHES, FaultKind.VOTER_FREEZES, FaultKind.VOTER_LAGS)
+VOTER_FAULTS = (FaultKind.VOTER_CRASHES, FaultKind.VOTER_FREEZES, FaultKind.VOTER_LAGS)
 BATCH = 200  # the maximum number of schedules per line of the results file
 
 
@@ -91,75 +94,89 @@ class Plan:
 
     name: str
     schedule: Schedule
-    places: tuple[int, ...]
-    voters: tuple[int, ...] = ()
+    node_indexes: tuple[int, ...]
+    voter_indexes: tuple[int, ...] = ()
 
 
-_SMALL = Schedule(
+SMALL_CLUSTER = Schedule(
     brokers=(BrokerBehaviour(coordinator_load_s=4.0),) * 3,
     check_interval_s=2.0,
     post_stop=TaskBehaviour(duration_s=2.0),
     plan_size=2,
 )
 PLANS = (
-    Plan("zookeeper", _SMALL, (0, 1, 2)),
-    Plan("kraft brokers", replace(_SMALL, registry=KRAFT, election_s=1.0), (0, 1, 2), (0, 1)),
+    Plan(name="zookeeper", schedule=SMALL_CLUSTER, node_indexes=(0, 1, 2)),
     Plan(
-        "kraft combined",
-        replace(_SMALL, registry=KRAFT, election_s=1.0, combined=True),
-        (0, 1, 2),
-        (0, 1),
+        name="kraft brokers",
+        schedule=replace(SMALL_CLUSTER, registry=KRAFT, election_s=1.0),
+        node_indexes=(0, 1, 2),
+        voter_indexes=(0, 1),
     ),
     Plan(
-        "kraft controllers",
-        replace(_SMALL, registry=KRAFT, election_s=1.0, roles="controllers"),
-        (0, 4, 5),
-        (0, 1, 2),
+        name="kraft combined",
+        schedule=replace(SMALL_CLUSTER, registry=KRAFT, election_s=1.0, combined=True),
+        node_indexes=(0, 1, 2),
+        voter_indexes=(0, 1),
+    ),
+    Plan(
+        name="kraft controllers",
+        schedule=replace(SMALL_CLUSTER, registry=KRAFT, election_s=1.0, roles="controllers"),
+        node_indexes=(0, 4, 5),
+        voter_indexes=(0, 1, 2),
     ),
 )
 
 
-Mishap = Fault | Signal
+Event = Fault | Signal
 
 
-def mishaps(plan: Plan) -> list[Mishap]:
+def mishaps(plan: Plan) -> list[Event]:
     """Return every fault and signal for a plan, in a fixed order."""
-    moments = [(0, BEFORE_S), *((stop, at) for stop in (1, 2) for at in MOMENTS)]
-    faults: list[Mishap] = [
-        Fault(kind, node_index=place, after_stop=stop, delay_s=at, duration_s=LASTS_S)
+    moments = [
+        (0, INITIAL_FAULT_DELAY_S),
+        *((after_stop, delay_s) for after_stop in (1, 2) for delay_s in FAULT_DELAYS_S),
+    ]
+    faults: list[Event] = [
+        Fault(
+            kind,
+            node_index=node_index,
+            after_stop=after_stop,
+            delay_s=delay_s,
+            duration_s=FAULT_DURATION_S,
+        )
         for kind in KINDS[plan.schedule.registry]
-        for place in _places(plan, kind)
-        for stop, at in moments
+        for node_index in _target_indexes(plan, kind)
+        for after_stop, delay_s in moments
     ]
     signals = [
-        Signal(after_stop=stop, delay_s=at, kill=kill)
+        Signal(after_stop=after_stop, delay_s=delay_s, kill=kill)
         for kill in (False, True)
-        for stop, at in moments
+        for after_stop, delay_s in moments
     ]
     return [*faults, *signals]
 
 
-def with_mishaps(schedule: Schedule, *some: Mishap) -> Schedule:
-    faults = tuple(one for one in some if isinstance(one, Fault))
-    signals = tuple(one for one in some if isinstance(one, Signal))
+def with_events(schedule: Schedule, *events: Event) -> Schedule:
+    faults = tuple(event for event in events if isinstance(event, Fault))
+    signals = tuple(event for event in events if isinstance(event, Signal))
     return replace(schedule, faults=faults, signals=signals)
 
 
-def _places(plan: Plan, kind: FaultKind) -> tuple[int, ...]:
-    if kind in OF_ALL:
+def _target_indexes(plan: Plan, kind: FaultKind) -> tuple[int, ...]:
+    if kind in CLUSTER_WIDE_FAULTS:
         return (0,)
-    return plan.voters if kind in OF_VOTERS else plan.places
+    return plan.voter_indexes if kind in VOTER_FAULTS else plan.node_indexes
 
 
-def choices(plan: Plan) -> Iterator[tuple[Mishap, ...]]:
+def choices(plan: Plan) -> Iterator[tuple[Event, ...]]:
     """Return each fault or signal on its own, and then every pair of them."""
-    every = mishaps(plan)
-    return chain(combinations(every, 1), combinations(every, 2))
+    events = mishaps(plan)
+    return chain(combinations(events, 1), combinations(events, 2))
 
 
 def count(plan: Plan) -> int:
-    single = len(mishaps(plan))
-    return single + single * (single - 1) // 2
+    event_count = len(mishaps(plan))
+    return event_count + math.comb(event_count, 2)
 
 
 @dataclass(frozen=True)
@@ -179,98 +196,106 @@ class Batch:
 
 def batches(plans: Sequence[Plan]) -> list[Batch]:
     """Return all batches, interleaved so that the plans progress at the same rate."""
-    every = [(number / parts(plan), plan.name, number) for plan in plans for number in _of(plan)]
-    return [Batch(name, number) for _share, name, number in sorted(every)]
+    by_progress = [
+        (number / parts(plan), plan.name, number) for plan in plans for number in range(parts(plan))
+    ]
+    return [Batch(name, number) for _share, name, number in sorted(by_progress)]
 
 
 def parts(plan: Plan) -> int:
-    return -(-count(plan) // BATCH)
-
-
-def _of(plan: Plan) -> range:
-    return range(parts(plan))
+    """Return the number of batches that a plan's schedules are divided into."""
+    return math.ceil(count(plan) / BATCH)
 
 
 def worlds_of(batch: Batch) -> list[Schedule]:
-    plan = next(one for one in PLANS if one.name == batch.plan)
-    chosen = islice(choices(plan), batch.number, None, parts(plan))
-    return [with_mishaps(plan.schedule, *some) for some in chosen]
+    plan = next(plan for plan in PLANS if plan.name == batch.plan)
+    event_sets = islice(choices(plan), batch.number, None, parts(plan))
+    return [with_events(plan.schedule, *events) for events in event_sets]
 
 
-def run(batch: Batch) -> dict[str, Any]:
+def run_batch(batch: Batch) -> dict[str, Any]:
     """Run a batch. Return its record: the number of schedules, and the counterexamples."""
     schedules = worlds_of(batch)
-    broken = [found for one in schedules for found in broken_by(one)]
-    return {"batch": batch.key, "worlds": len(schedules), "broken": broken}
+    violations = [violation for schedule in schedules for violation in find_violations(schedule)]
+    return {"batch": batch.key, "worlds": len(schedules), "broken": violations}
 
 
-def broken_by(schedule: Schedule) -> list[tuple[str, str]]:
-    """Run a schedule. Return each broken promise with the --replay argument that reproduces it."""
-    story = SimulatedRun(schedule)
-    names = [promise.__name__ for promise in INVARIANTS if not invariant_holds(promise, story)]
+def find_violations(schedule: Schedule) -> list[tuple[str, str]]:
+    """Run a schedule. Return each broken invariant with the --replay argument to reproduce it."""
+    run = SimulatedRun(schedule)
+    names = [invariant.__name__ for invariant in INVARIANTS if not invariant_holds(invariant, run)]
     return [(name, repr(schedule)) for name in names]
 
 
 def read_back(line: str) -> Schedule:
-    names = (Schedule, BrokerBehaviour, CommandBehaviour, TaskBehaviour, Fault, Signal, FaultKind)
-    schedule = eval(line, {one.__name__: one for one in names})
+    classes = (Schedule, BrokerBehaviour, CommandBehaviour, TaskBehaviour, Fault, Signal, FaultKind)
+    schedule = eval(line, {cls.__name__: cls for cls in classes})
     assert isinstance(schedule, Schedule)
     return schedule
 
 
 def replay(schedule: Schedule) -> int:
-    """Run a schedule, and print the tool's output, its commands and the broken promises."""
-    story = SimulatedRun(schedule)
-    print(*(line.rstrip() for line in story.world.console.lines), sep="\n")
-    for what, commands in (("stop", story.world.stops), ("start", story.world.starts)):
-        for sent in commands:
-            print(f"{what} of {sent.server.id} at {sent.at:.2f}")
-    broken = [promise.__name__ for promise in INVARIANTS if not invariant_holds(promise, story)]
-    print(f"exit status {story.result.exit_code}, broken promises: {', '.join(broken) or 'none'}")
-    return 1 if broken else 0
+    """Run a schedule, and print the tool's output, its commands and the broken invariants."""
+    run = SimulatedRun(schedule)
+    print(*(line.rstrip() for line in run.world.console.lines), sep="\n")
+    for action, commands in (("stop", run.world.stops), ("start", run.world.starts)):
+        for command in commands:
+            print(f"{action} of {command.server.id} at {command.at:.2f}")
+    violated_names = [
+        invariant.__name__ for invariant in INVARIANTS if not invariant_holds(invariant, run)
+    ]
+    summary = ", ".join(violated_names) or "none"
+    print(f"exit code {run.result.exit_code}, broken invariants: {summary}")
+    return 1 if violated_names else 0
 
 
-def done_so_far(file: Path) -> list[dict[str, Any]]:
+def load_records(file: Path) -> list[dict[str, Any]]:
     """Return the saved records. Remove a truncated last line, so that its batch is run again."""
     if not file.exists():
         return []
-    whole, _, _cut_off = file.read_text(encoding="utf-8").rpartition("\n")
-    file.write_text(f"{whole}\n" if whole else "", encoding="utf-8")
-    return [json.loads(line) for line in whole.splitlines()]
+    complete_lines, _, _truncated_line = file.read_text(encoding="utf-8").rpartition("\n")
+    file.write_text(f"{complete_lines}\n" if complete_lines else "", encoding="utf-8")
+    return [json.loads(line) for line in complete_lines.splitlines()]
 
 
-def go_on(file: Path) -> int:
-    """Run the remaining batches. Return 1 if any new or saved record has a broken promise."""
-    records = done_so_far(file)
-    known = {record["batch"] for record in records}
-    left = [one for one in batches(PLANS) if one.key not in known]
-    print(f"{len(left)} batches left, {len(known)} done before", flush=True)
-    with Pool() as pool, file.open("a", encoding="utf-8") as out:
-        for ended, record in enumerate(pool.imap_unordered(run, left), 1):
-            out.write(f"{json.dumps(record)}\n")
-            out.flush()
+def run_remaining_batches(file: Path) -> int:
+    """Run the remaining batches. Return 1 if any new or saved record has a broken invariant."""
+    records = load_records(file)
+    finished_keys = {record["batch"] for record in records}
+    remaining_batches = [batch for batch in batches(PLANS) if batch.key not in finished_keys]
+    print(f"{len(remaining_batches)} batches left, {len(finished_keys)} done before", flush=True)
+    with Pool() as pool, file.open("a", encoding="utf-8") as results:
+        for finished_count, record in enumerate(
+            pool.imap_unordered(run_batch, remaining_batches), 1
+        ):
+            results.write(f"{json.dumps(record)}\n")
+            results.flush()
             records.append(record)
             for name, schedule in record["broken"]:
                 print(f"BROKEN {name}: {schedule}", flush=True)
-            if ended % 10 == 0:
-                print(f"{ended}/{len(left)} batches, {time.strftime('%X')}", flush=True)
+            if finished_count % 10 == 0:
+                print(
+                    f"{finished_count}/{len(remaining_batches)} batches, {time.strftime('%X')}",
+                    flush=True,
+                )
     counts = Counter(name for record in records for name, _schedule in record["broken"])
-    worlds = sum(record["worlds"] for record in records)
-    print(f"{worlds} worlds, {counts.total()} broken promises")
-    print(*(f"  {name}: {number}\n" for name, number in sorted(counts.items())), sep="", end="")
+    schedule_count = sum(record["worlds"] for record in records)
+    print(f"{schedule_count} schedules, {counts.total()} broken invariants")
+    for name, violation_count in sorted(counts.items()):
+        print(f"  {name}: {violation_count}")
     return 1 if counts else 0
 
 
 def main(argv: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.tools.exhaustive", description=__doc__)
-    what = parser.add_mutually_exclusive_group(required=True)
-    what.add_argument("folder", type=Path, nargs="?", help="where to keep what was done")
-    what.add_argument("--replay", metavar="SCHEDULE", help="run one world, and show what is said")
+    mode = parser.add_mutually_exclusive_group(required=True)
+    mode.add_argument("directory", type=Path, nargs="?", help="the directory for the results")
+    mode.add_argument("--replay", metavar="SCHEDULE", help="run one schedule and print its output")
     options = parser.parse_args(argv)
     if options.replay is not None:
         return replay(read_back(options.replay))
-    options.folder.mkdir(parents=True, exist_ok=True)
-    return go_on(options.folder / "done.jsonl")
+    options.directory.mkdir(parents=True, exist_ok=True)
+    return run_remaining_batches(options.directory / "done.jsonl")
 
 
 if __name__ == "__main__":

@@ -15,12 +15,12 @@ CHROMIUM = ("chromium-headless-shell", "--no-sandbox", "--hide-scrollbars", "--w
 
 def main() -> None:
     """Draw the top of the report for six brokers, restarted in batches of two."""
-    scene = ScriptedRun(6, batch=2)
-    scene.roll()
-    scene.end(0, "all 6 brokers in the plan were restarted, and the cluster is healthy", "done")
+    run = ScriptedRun(brokers=6, batch=2)
+    run.roll()
+    run.end(0, "all 6 brokers in the plan were restarted, and the cluster is healthy", "done")
     with tempfile.TemporaryDirectory() as directory:
         page = Path(directory, "roll.html")
-        page.write_text(scene.page, encoding="utf-8")
+        page.write_text(run.page, encoding="utf-8")
         subprocess.run([*CHROMIUM, f"--screenshot={PICTURE}", page.as_uri()], check=True)
 
 

@@ -22,14 +22,15 @@ from tests.lab.prerequisites import missing
 from tests.lab.terminal import Cell, Terminal
 
 DOCS = Path(__file__).parents[2] / "docs"
-COLUMNS, LINES = 80, 60  # tall enough for the whole plan
-EDITS = "compression.type=zstd\nlog.retention.hours=336\nnum.io.thread=16\n"
+COLUMNS = 80
+LINES = 60  # tall enough for the whole plan
+EDITED_PROPERTIES = "compression.type=zstd\nlog.retention.hours=336\nnum.io.thread=16\n"
 TIMEOUT_S = 600  # the default health rule takes about two minutes for each restart
-TOGETHER = ("--max-unavailable", "2")
+BATCH_OPTIONS = ("--max-unavailable", "2")
 # Maps pyte's colour names to rich's.
 COLOURS = {"default": None, "brown": "yellow", "brightblack": "bright_black"}
 # Remove the web fonts, because an image in a README cannot load external resources.
-FORMAT = re.sub(r"@font-face \{\{.*?\}\}\s*", "", CONSOLE_SVG_FORMAT, flags=re.DOTALL)
+SVG_FORMAT = re.sub(r"@font-face \{\{.*?\}\}\s*", "", CONSOLE_SVG_FORMAT, flags=re.DOTALL)
 
 
 def main() -> int:
@@ -40,10 +41,10 @@ def main() -> int:
     with KraftLab(controllers=1) as lab:
         for host in lab.hosts:
             with (host.directory / "server.properties").open("a") as properties:
-                properties.write(EDITS)
+                properties.write(EDITED_PROPERTIES)
         draw(lab, (), "progress.svg", is_second_broker)
     with KraftLab(brokers=6, controllers=1, racks=3) as lab:
-        draw(lab, TOGETHER, "batch.svg", is_second_batch)
+        draw(lab, BATCH_OPTIONS, "batch.svg", is_second_batch)
     return 0
 
 
@@ -55,7 +56,12 @@ def is_second_batch(text: str) -> bool:
     return "2 of 6 restarted" in text and re.search(r"▲ \d starting", text) is not None
 
 
-def draw(lab: BaseLab, options: Sequence[str], name: str, is_moment: Callable[[str], bool]) -> None:
+def draw(
+    lab: BaseLab,
+    options: Sequence[str],
+    file_name: str,
+    is_ready_for_screenshot: Callable[[str], bool],
+) -> None:
     for host in lab.hosts:
         host.service.reads_configuration = True
     options = ("--bootstrap-server", ",".join(lab.broker_list[:2]), *options)
@@ -63,15 +69,17 @@ def draw(lab: BaseLab, options: Sequence[str], name: str, is_moment: Callable[[s
     try:
         terminal.wait_for("[y/N]", TIMEOUT_S)
         terminal.type("y\n")
-        lines = terminal.wait_for(lambda lines: is_moment("\n".join(lines)), TIMEOUT_S)
+        lines = terminal.wait_for(
+            lambda lines: is_ready_for_screenshot("\n".join(lines)), TIMEOUT_S
+        )
         rows = terminal.cells[: len(lines)]
         terminal.type("q")
         terminal.finish(TIMEOUT_S)
     finally:
         terminal.kill()
-    picture = DOCS / name
+    picture = DOCS / file_name
     picture.write_text(svg(f"$ kafka-rolling-restart {shlex.join(options)}", rows))
-    print("\n".join([*lines, f"drawn to {picture}: {picture.stat().st_size} bytes"]))
+    print("\n".join([*lines, f"wrote {picture}: {picture.stat().st_size} bytes"]))
 
 
 def svg(command: str, rows: Sequence[Sequence[Cell]]) -> str:
@@ -83,7 +91,9 @@ def svg(command: str, rows: Sequence[Sequence[Cell]]) -> str:
             text.append("".join(cell.data for cell in cells), style)
         text.rstrip()
         console.print(text)
-    return console.export_svg(title="kafka-rolling-restart", code_format=FORMAT, unique_id="roll")
+    return console.export_svg(
+        title="kafka-rolling-restart", code_format=SVG_FORMAT, unique_id="roll"
+    )
 
 
 def _style(cell: Cell) -> Style:

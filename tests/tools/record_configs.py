@@ -51,19 +51,21 @@ def record(lab):
         file.write("log.retention.hours=720\n")
     host.restart()
     lab.wait_healthy()
-    static = broker_settings(lab)
+    static_settings = broker_settings(lab)
     with lab.admin() as admin:
-        topics = {name: {"configs": own} for name, own in TOPICS.items()}
+        topics = {name: {"configs": configs} for name, configs in TOPICS.items()}
         admin.create_topics(topics, wait_for_metadata=True)
-        dynamic = {"log.retention.ms": "86400000"}
-        admin.alter_configs([ConfigResource(ConfigResourceType.BROKER, "1", dynamic)])
-    time.sleep(2)
-    overridden = broker_settings(lab)
+        dynamic_config = {"log.retention.ms": "86400000"}
+        admin.alter_configs([ConfigResource(ConfigResourceType.BROKER, "1", dynamic_config)])
+    time.sleep(2)  # let the broker apply the dynamic setting
+    overridden_settings = broker_settings(lab)
     keys = ["retention.ms", "cleanup.policy"]
     return {
-        "broker": static,
+        "broker": static_settings,
         "with dynamic retention": {
-            name: synonyms for name, synonyms in overridden.items() if synonyms != static.get(name)
+            name: synonyms
+            for name, synonyms in overridden_settings.items()
+            if synonyms != static_settings.get(name)
         },
         "topics": {
             name: {
@@ -76,12 +78,11 @@ def record(lab):
 
 
 if __name__ == "__main__":
-    with KraftLab(brokers=1, combined=True, version="4.1") as one_broker:
-        parts = record(one_broker)
-    sections = (
-        f"{json.dumps(title)}: {{\n"
-        + ",\n".join(f"  {json.dumps(name)}: {json.dumps(part[name])}" for name in sorted(part))
-        + "\n}"
-        for title, part in parts.items()
-    )
+    with KraftLab(brokers=1, combined=True, version="4.1") as single_broker_lab:
+        recording = record(single_broker_lab)
+    # Write one setting per line.
+    sections = []
+    for title, entries in recording.items():
+        lines = [f"  {json.dumps(name)}: {json.dumps(entries[name])}" for name in sorted(entries)]
+        sections.append(json.dumps(title) + ": {\n" + ",\n".join(lines) + "\n}")
     FILE.write_text("{" + ",\n".join(sections) + "}\n")

@@ -25,7 +25,10 @@ from tests.properties.invariants import SimulatedRun
 from tests.simulation.schedule import Schedule
 from tests.support.worlds.random_schedules import SCHEDULES_BY_CLUSTER_KIND
 
-PRINT = "--print"
+SCRIPT = Path("tests/tools/traces.py")
+# Other checkouts call this script as `--print COUNT NAMES`, so keep those arguments and the printed
+# format stable.
+PRINT_OPTION = "--print"
 DATE = re.compile(r"\d{4}-\d\d-\d\dT[\d:]{8}\+00:00")  # real timestamps, which differ between runs
 
 
@@ -34,22 +37,25 @@ def trace(schedule: Schedule) -> list[str]:
 
     The end time is omitted, because it varies slightly with thread scheduling.
     """
-    story = SimulatedRun(schedule)
-    world, end = story.world, story.result
-    sent = [
+    run = SimulatedRun(schedule)
+    world = run.world
+    result = run.result
+    sent_commands = [
         (name, command.server.id, round(command.at, 3))
         for name, commands in (("stop", world.stops), ("start", world.starts))
         for command in commands
     ]
     lines = world.output.splitlines()
     messages = [DATE.sub("", line) for line in lines if DATE.match(line)]  # no tracebacks
-    requests = [f"{at:.3f} {what} to {whom}" for at, whom, what in world.requests if whom]
+    requests = [
+        f"{at:.3f} {request} to {target}" for at, target, request in world.requests if target
+    ]
     reports = [
         report_of(progress) for progress in (*world.report_file.versions, world.report_file.latest)
     ]
     return [
-        f"{end.exit_code} {sorted(end.eventually_up)}",
-        *map(str, sent),
+        f"{result.exit_code} {sorted(result.eventually_up)}",
+        *map(str, sent_commands),
         *messages,
         *reports,
         *requests,
@@ -65,10 +71,12 @@ def report_of(progress: Progress | None) -> str:
     return DATE.sub("", f"{progress.step} {progress.health} {reasons} {records} {progress.resume}")
 
 
-def print_traces(world: str, drawn: SearchStrategy[Schedule], count: int, chosen: str) -> None:
+def print_traces(
+    cluster_kind: str, strategy: SearchStrategy[Schedule], count: int, selected_names: str
+) -> None:
     """Print each schedule's trace as a line of JSON.
 
-    ``chosen`` is a comma-separated list of schedule names, or empty for all schedules.
+    ``selected_names`` is a comma-separated list of schedule names, or empty for all schedules.
     """
     schedules: list[Schedule] = []
 
@@ -80,51 +88,66 @@ def print_traces(world: str, drawn: SearchStrategy[Schedule], count: int, chosen
         suppress_health_check=list(HealthCheck),
         phases=[Phase.generate],
     )
-    @given(drawn)
+    @given(strategy)
     def collect(schedule: Schedule) -> None:
         schedules.append(schedule)
 
     collect()
     for number, schedule in enumerate(schedules):
-        name = f"{world} {number}"
-        if not chosen or name in chosen.split(","):
+        name = f"{cluster_kind} {number}"
+        if not selected_names or name in selected_names.split(","):
             print(json.dumps([name, trace(schedule)]))
 
 
-def traces_of(folder: Path, count: str, chosen: Collection[str] = ()) -> dict[str, list[str]]:
-    """Return the traces of the checkout in ``folder``.
+def traces_of(
+    directory: Path, count: str, selected_names: Collection[str] = ()
+) -> dict[str, list[str]]:
+    """Return the traces of the checkout in ``directory``.
 
-    This script is run by its path, because an older checkout may not contain it.
+    Each checkout runs its own copy of this script, because its test helpers may have other names.
     """
-    finished = subprocess.run(
-        [sys.executable, __file__, PRINT, count, ",".join(chosen)],
+    process = subprocess.run(
+        [sys.executable, directory / SCRIPT, PRINT_OPTION, count, ",".join(selected_names)],
         stdout=subprocess.PIPE,
-        cwd=folder,
-        env={**os.environ, "PYTHONPATH": str(folder)},
+        cwd=directory,
+        env={**os.environ, "PYTHONPATH": str(directory)},
         text=True,
         check=True,
     )
-    return dict(map(json.loads, finished.stdout.splitlines()))
+    return dict(map(json.loads, process.stdout.splitlines()))
 
 
-def main(folder: str, count: str = "40") -> int:
-    there = traces_of(Path(folder).resolve(), count)
-    here = traces_of(Path.cwd().resolve(), count)
-    different = [name for name in there if there[name] != here[name]]
+def main(directory: str, count: str = "40") -> int:
+    other_checkout = Path(directory).resolve()
+    this_checkout = Path.cwd().resolve()
+    for checkout in (other_checkout, this_checkout):
+        if not (checkout / SCRIPT).is_file():
+            raise SystemExit(f"Cannot compare traces: {checkout / SCRIPT} does not exist.")
+
+    old_traces = traces_of(other_checkout, count)
+    new_traces = traces_of(this_checkout, count)
+    changed_names = [name for name in old_traces if old_traces[name] != new_traces[name]]
     # A few traces depend on thread scheduling, so report only those that differ on every attempt.
-    for _try in range(4):
-        if different:
-            old, new = (traces_of(Path(at).resolve(), count, different) for at in (folder, "."))
-            different = [name for name in different if new[name] not in (there[name], old[name])]
-    for name in different[:5]:
-        lines = unified_diff(there[name], here[name], name, name, n=1, lineterm="")
+    for _attempt in range(4):
+        if not changed_names:
+            break
+        old_rerun = traces_of(other_checkout, count, changed_names)
+        new_rerun = traces_of(this_checkout, count, changed_names)
+        changed_names = [
+            name
+            for name in changed_names
+            if new_rerun[name] not in (old_traces[name], old_rerun[name])
+        ]
+
+    for name in changed_names[:5]:
+        lines = unified_diff(old_traces[name], new_traces[name], name, name, n=1, lineterm="")
         print(*islice(lines, 20), sep="\n")
-    print(f"{len(different)} of {len(here)} schedules went differently")
-    return int(bool(different))
+    print(f"{len(changed_names)} of {len(new_traces)} schedules went differently")
+    return 1 if changed_names else 0
 
 
 if __name__ == "__main__":
-    if sys.argv[1] == PRINT:
+    if sys.argv[1] == PRINT_OPTION:
         for name, schedules in SCHEDULES_BY_CLUSTER_KIND.items():
             print_traces(name, schedules, int(sys.argv[2]), sys.argv[3])
     else:

@@ -61,7 +61,7 @@ def assert_complete_roll(lab: BaseLab, result: CompletedRun, order: Sequence[int
     assert result.exit_code == 0, result.output
     assert wait_until(lambda: observer.restarted() == list(order), timeout=5), result.output
     assert observer.nodes_with_new_pid() == sorted(order)
-    assert observer.most_down() <= 1
+    assert observer.max_down_at_once() <= 1
     assert observer.most_voters_down() <= 1
     assert min(observer.healthy_durations(), default=1.0) > 0
     assert "[done]" in result.stdout.splitlines()[-1]

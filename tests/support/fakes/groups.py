@@ -129,14 +129,14 @@ class FakeGroups(StrictAttributes):
         self.down: set[Address] = set()
         self.frozen: set[Address] = set()
         self.denied = False
-        self.shortest_s = MIN_SESSION_S
+        self.min_session_s = MIN_SESSION_S
         self.initial_delay_s = 0.0  # the delay before the first members of a group can join
         self.has_coordinator = True
         self.loading_until = float("-inf")
         self.requests: list[str] = []
         self.lost_responses: list[str] = []  # requests that take effect, but whose response is lost
         self.text = ""  # the metadata that a run committed; it survives a coordinator move
-        self.kept_ms = 0  # the retention time of the last commit
+        self.retention_ms = 0  # the retention time of the last commit
         self._delay = delay
         self._changed = threading.Condition()
         self._group = Group()
@@ -235,7 +235,7 @@ class FakeGroups(StrictAttributes):
         with self._changed:
             if error := self._coordinator_error(address):
                 return _response(error)
-            if not self.shortest_s <= session_s <= MAX_SESSION_S:
+            if not self.min_session_s <= session_s <= MAX_SESSION_S:
                 return _response("INVALID_SESSION_TIMEOUT")
             self._expire_members()
             group = self._group
@@ -346,7 +346,7 @@ class FakeGroups(StrictAttributes):
             error = self._coordinator_error(address) or self._membership_error(request)
             if not error:
                 self.text = request.topics[0].partitions[0].committed_metadata
-                self.kept_ms = request.retention_time_ms
+                self.retention_ms = request.retention_time_ms
             return SimpleNamespace(topics=[SimpleNamespace(partitions=[_response(error)])])
 
     def answer_OffsetFetch(self, address: Address, request: Any, timeout: float) -> Any:

@@ -73,11 +73,11 @@ class FakeJolokia(FakeServer):
         return {"status": 200, "value": value}
 
 
-def refused(why: str) -> dict[str, Any]:
-    return {"status": 403, "error": f"java.lang.Exception : {why}"}
+def refused(reason: str) -> dict[str, Any]:
+    return {"status": 403, "error": f"java.lang.Exception : {reason}"}
 
 
 def source_of(
-    agent: FakeJolokia, asked: NodeMBeans = OF_CONTROLLING_BROKER, clock: FakeClock | None = None
+    agent: FakeJolokia, mbeans: NodeMBeans = OF_CONTROLLING_BROKER, clock: FakeClock | None = None
 ) -> Jolokia:
-    return Jolokia("n1", ACCESS, clock or FakeClock(), asked, agent.connect)
+    return Jolokia("n1", ACCESS, clock or FakeClock(), mbeans, agent.connect)

@@ -406,15 +406,19 @@ class FakeCluster(StrictAttributes):
             brokers=tuple(broker for broker in self.state.brokers if broker.id not in ids)
         )
 
-    def migrate(self, *ids: int) -> None:
+    def keep_in_zookeeper_mode(self, *ids: int) -> None:
         """Simulate Kafka 3.9, with these brokers in ZooKeeper mode and the others in KRaft mode."""
         self.set_state(versions={"DescribeCluster": 1}, next_controller_ids=[1, 2, 3] * 2000)
         if ids:
             self.set_state(*ids, versions={"DescribeCluster": 1, "DescribeQuorum": -1})
 
-    def recipients_of(self, what: str) -> list[int]:
+    def recipients_of(self, request_name: str) -> list[int]:
         """Return the ids of the nodes that received this kind of request."""
-        return [int(host.rpartition(".")[2]) for name, host in self.request_hosts if name == what]
+        return [
+            int(host.rpartition(".")[2])
+            for name, host in self.request_hosts
+            if name == request_name
+        ]
 
 
 class Session(StrictAttributes):
@@ -502,7 +506,9 @@ class Session(StrictAttributes):
         errors = self._state.topic_errors
         if request.topics is not None:
             requested_names = [topic.name for topic in request.topics]
-            errors = {name: errors.get(name, self._of_others(name)) for name in requested_names}
+            errors = {
+                name: errors.get(name, self._missing_topic_error(name)) for name in requested_names
+            }
             topics = {
                 name: self._state.topics[name]
                 for name in requested_names
@@ -533,7 +539,7 @@ class Session(StrictAttributes):
             ],
         }
 
-    def _of_others(self, name: str) -> str:
+    def _missing_topic_error(self, name: str) -> str:
         """Return the error for a requested topic that does not exist."""
         return UNKNOWN_TOPIC if name == "__consumer_offsets" else self._state.other_topics
 

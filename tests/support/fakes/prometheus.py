@@ -51,15 +51,15 @@ LAG = "kafka_controller_kafkacontroller_lastappliedrecordlagms"
 
 
 class FakeExporter(FakeServer):
-    """An exporter that first serves the responses in ``before``, and then always ``text``."""
+    """An exporter that first serves the responses in ``first_responses``, and then always ``text``."""
 
-    def __init__(self, text: str = HEALTHY_SCRAPE, before: Any = ()) -> None:
+    def __init__(self, text: str = HEALTHY_SCRAPE, first_responses: Any = ()) -> None:
         super().__init__()
         self.text = text
-        self.before: list[str | Reply | Exception] = list(before)
+        self.first_responses: list[str | Reply | Exception] = list(first_responses)
 
     def answer(self, request: Request) -> Reply | Exception:
-        text = self.before.pop(0) if self.before else self.text
+        text = self.first_responses.pop(0) if self.first_responses else self.text
         if not isinstance(text, str):
             return text
         lines = [line.strip() for line in text.strip().splitlines()]
@@ -82,6 +82,6 @@ class FakeExporter(FakeServer):
 def source_of(
     exporter: FakeExporter,
     access: MetricsAccess = ACCESS,
-    asked: NodeMBeans = OF_CONTROLLING_BROKER,
+    mbeans: NodeMBeans = OF_CONTROLLING_BROKER,
 ) -> Prometheus:
-    return Prometheus("n1", access, FakeClock(), asked, exporter.connect)
+    return Prometheus("n1", access, FakeClock(), mbeans, exporter.connect)

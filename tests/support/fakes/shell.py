@@ -9,7 +9,7 @@ from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.settings.secret import Secret
 from tests.support.strict import StrictAttributes
 
-IN_ENGLISH = "env LC_ALL=C "  # the prefix of sudo commands
+C_LOCALE_PREFIX = "env LC_ALL=C "  # the prefix of sudo commands
 
 
 class FakeShell(StrictAttributes):
@@ -18,13 +18,13 @@ class FakeShell(StrictAttributes):
     has_spare = True
 
     def __init__(
-        self, answers: dict[str, tuple[int, str]] | None = None, refuses: bool = False
+        self, responses: dict[str, tuple[int, str]] | None = None, refuses: bool = False
     ) -> None:
         service_found = (0, "/usr/sbin/service")
         self.responses = {
             "id -u\n": (0, "0"),
             "sh -c 'command -v service'": service_found,
-            **(answers or {}),
+            **(responses or {}),
         }
         self.refuses = refuses
         self.commands_run: list[str] = []
@@ -57,7 +57,9 @@ class FakeShell(StrictAttributes):
             self.queries.append(options.get("script") or command)
         else:
             self.sent.append(command)
-        command = options.get("script") or options.get("shown") or command.removeprefix(IN_ENGLISH)
+        command = (
+            options.get("script") or options.get("shown") or command.removeprefix(C_LOCALE_PREFIX)
+        )
         self.secrets[command] = options.get("secret")
         self.commands_run.append(command)
         exit_code, text, *stderr = self.responses.get(command, (1, ""))

@@ -11,10 +11,10 @@ from tests.support.fakes.common import HEALTHY_METRICS, NoClusterState
 from tests.support.strict import StrictAttributes
 
 BROKER_1, BROKER_2, BROKER_3 = (Broker(node_id, f"n{node_id}") for node_id in (1, 2, 3))
-ANSWERS = MetricsReading(
+HEALTHY_READING = MetricsReading(
     asked_at=0, answered_at=0, jvm=Jvm(start_ms=1, uptime_ms=1), metrics=HEALTHY_METRICS
 )
-NO_PROXY = MetricsReading(
+PROXY_REFUSED = MetricsReading(
     asked_at=0, answered_at=0, reason="Connection refused", refusal=Refusal.SOURCE
 )
 

@@ -54,7 +54,7 @@ class ZooKeeperHarness(StrictAttributes):
 
     def __init__(self) -> None:
         self.kafka = FakeCluster()
-        self.kafka.migrate(1, 2, 3)  # all are in ZooKeeper mode
+        self.kafka.keep_in_zookeeper_mode(1, 2, 3)  # all are in ZooKeeper mode
         clock: Any = WorldClock()
         self.brokers = Brokers(self.kafka.client(clock), clock, timeout=5.0, has_zookeeper=True)
         self.brokers.addresses = {
@@ -79,11 +79,11 @@ class ZooKeeperHarness(StrictAttributes):
             self.kafka.set_state(broker_id, behaviour="close")
 
 
-def register_brokers(scene: ZooKeeperHarness, *ids: int, version: int = 5) -> None:
+def register_brokers(harness: ZooKeeperHarness, *ids: int, version: int = 5) -> None:
     for broker_id in ids:
         host, port = (
-            scene.kafka.nodes[broker_id].address
-            if broker_id in scene.kafka.nodes
+            harness.kafka.nodes[broker_id].address
+            if broker_id in harness.kafka.nodes
             else ("127.0.0.1", 1)
         )
         registration = {
@@ -91,4 +91,4 @@ def register_brokers(scene: ZooKeeperHarness, *ids: int, version: int = 5) -> No
             "host": host,
             "endpoints": [f"PLAINTEXT://{host}:{port}"],
         }
-        scene.ensemble.nodes[f"/brokers/ids/{broker_id}"] = json.dumps(registration).encode()
+        harness.ensemble.nodes[f"/brokers/ids/{broker_id}"] = json.dumps(registration).encode()

@@ -16,12 +16,12 @@ PROMPT = "$ "
 START = f'{sys.executable} -c "$PROGRAM"'
 
 
-def programs_in(folder: Path) -> list[int]:
+def programs_in(directory: Path) -> list[int]:
     """Return the pids of the processes with this working directory. A killed process has none."""
     pids = []
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # the process has exited
-            if (process / "cwd").readlink() == folder:
+            if (process / "cwd").readlink() == directory:
                 pids.append(int(process.name))
     return pids
 
@@ -79,9 +79,9 @@ class Shell:
         modes = termios.tcgetattr(self._master)[3]
         return bool(modes & termios.ICANON) and bool(modes & termios.ECHO)
 
-    def wait_until(self, is_so: Callable[[], bool]) -> None:
+    def wait_until(self, condition: Callable[[], bool]) -> None:
         until = time.monotonic() + 30
-        while not is_so():
+        while not condition():
             assert time.monotonic() < until
             time.sleep(0.02)
 

@@ -73,9 +73,15 @@ def unit_lines(
     return [*lines, f"main {name}"] if name else lines
 
 
-def query_output(*parts: list[str], end: bool = True, sees: bool = True) -> str:
-    lines = [*HEAD, *(INIT_PROCESS if sees else []), *(line for part in parts for line in part)]
-    return "\n".join([*lines, "end"] if end else lines)
+def query_output(
+    *parts: list[str], is_complete: bool = True, sees_all_processes: bool = True
+) -> str:
+    lines = [
+        *HEAD,
+        *(INIT_PROCESS if sees_all_processes else []),
+        *(line for part in parts for line in part),
+    ]
+    return "\n".join([*lines, "end"] if is_complete else lines)
 
 
 SHELLS = [

@@ -17,7 +17,7 @@ class Reader(HTMLParser):
     def __init__(self) -> None:
         super().__init__()
         self.open: list[str] = []
-        self.seen: list[tuple[str, dict[str, str | None]]] = []
+        self.elements: list[tuple[str, dict[str, str | None]]] = []
         self.words: list[str] = []
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
@@ -27,7 +27,7 @@ class Reader(HTMLParser):
         for name, value in attributes.items():
             assert not name.startswith("on") and name not in ("src", "action", "srcdoc")
             assert name != "href" or (value or "").startswith("data:image/svg+xml,")
-        self.seen.append((tag, attributes))
+        self.elements.append((tag, attributes))
         if tag not in VOID_ELEMENTS:
             self.open.append(tag)
 

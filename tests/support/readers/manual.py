@@ -48,8 +48,8 @@ def literal_lines() -> list[str]:
     return [line for block in literal_blocks(everything()) for line in block if line]
 
 
-def recipe_block(words: str, name: str = "recipes.rst") -> str:
+def recipe_block(phrase: str, name: str = "recipes.rst") -> str:
     """Return the one literal block of a page that contains these words."""
     blocks = ("\n".join(block).strip() for block in literal_blocks(page(name)))
-    (text,) = (block for block in blocks if words in block)
+    (text,) = (block for block in blocks if phrase in block)
     return f"{text}\n"

@@ -22,30 +22,30 @@ DAY = timedelta(days=1)
 
 
 class CertificateAuthority:
-    """A CA that writes its files to ``folder`` in PEM format.
+    """A CA that writes its files to ``directory`` in PEM format.
 
-    Its certificate is self-signed, or issued by the CA ``above``.
+    Its certificate is self-signed, or issued by the CA ``parent``.
     """
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         name: str = "ca",
-        above: "CertificateAuthority | None" = None,
+        parent: "CertificateAuthority | None" = None,
         days: int = 365,
     ) -> None:
-        self.directory = folder
+        self.directory = directory
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = _name(f"kafka-rolling-restart lab {name}")
         now = datetime.now(timezone.utc)
-        issuer = above or self
+        issuer = parent or self
         builder = _builder(
             self._name, issuer._name, self._key.public_key(), now - 3 * DAY, now + days * DAY
         )
         certificate = builder.add_extension(
             x509.BasicConstraints(ca=True, path_length=None), critical=True
         )
-        self.file = folder / f"{name}.pem"
+        self.file = directory / f"{name}.pem"
         self.file.write_bytes(
             certificate.sign(issuer._key, hashes.SHA256()).public_bytes(Encoding.PEM)
         )

@@ -43,13 +43,13 @@ CONNECTION_BROKE = SshError("it broke", sent=True)
 UNSENT = SshError("no route", sent=False)
 
 
-def sent_command(clock: WorldClock, end: Any, still_runs: Any = lambda: True) -> Command:
-    """Return a command that was just sent. ``end`` is its result, its error, or `STILL_RUNNING`."""
+def sent_command(clock: WorldClock, outcome: Any, still_runs: Any = lambda: True) -> Command:
+    """Return a command that was just sent. ``outcome`` is its result, its error, or `STILL_RUNNING`."""
     future: Future[CommandResult] = Future()
-    if isinstance(end, Exception):
-        future.set_exception(end)
-    elif end is not STILL_RUNNING:
-        future.set_result(end)
+    if isinstance(outcome, Exception):
+        future.set_exception(outcome)
+    elif outcome is not STILL_RUNNING:
+        future.set_result(outcome)
     command = Command("start", HostCommand(future, still_runs), clock.now(), clock)
     command.poll()
     return command

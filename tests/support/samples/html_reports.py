@@ -81,7 +81,7 @@ class ScriptedRun(StrictAttributes):
         at = BEGAN + timedelta(seconds=self.now - ZERO)
         self.content.follow(Entry(at, level, about, text, code=code))
 
-    def note(self, **changes: Any) -> None:
+    def update_progress(self, **changes: Any) -> None:
         """Change fields of the run's progress, and pass it to the report."""
         self.progress = replace(self.progress, **changes, now=self.now)
         remaining_ids = ",".join(str(node.id) for node in self.progress.left)
@@ -95,23 +95,25 @@ class ScriptedRun(StrictAttributes):
             replace(record, **changes) if record.broker.id in ids else record
             for record in self.progress.records
         )
-        self.note(records=records)
+        self.update_progress(records=records)
 
     def enter(self, step: Step, ids: Sequence[int] = ()) -> None:
         brokers = tuple(
             record.broker for record in self.progress.records if record.broker.id in ids
         )
-        self.note(step=step, brokers=brokers, step_began=self.now, detail="")
+        self.update_progress(step=step, brokers=brokers, step_began=self.now, detail="")
 
-    def wait(self, behind: int, checks: int = 12) -> None:
-        """Wait for health, starting with ``behind`` under-replicated partitions."""
+    def wait(self, under_replicated: int, checks: int = 12) -> None:
+        """Wait for health, starting with ``under_replicated`` under-replicated partitions."""
         self.enter(Step.WAITING)
         self.say("waiting for 12 healthy checks in a row", level=Level.STEP)
-        while behind > 0:
-            text = f"{behind} under-replicated partitions, waiting for broker 5"
-            self._check(Health.UNHEALTHY, behind, 0, (Reason("x", text, code="under-replicated"),))
+        while under_replicated > 0:
+            text = f"{under_replicated} under-replicated partitions, waiting for broker 5"
+            self._check(
+                Health.UNHEALTHY, under_replicated, 0, (Reason("x", text, code="under-replicated"),)
+            )
             self.now += 2
-            behind = behind * 3 // 5 - 4
+            under_replicated = under_replicated * 3 // 5 - 4
         for healthy_checks in range(1, checks + 1):
             self._check(Health.HEALTHY, 0, healthy_checks, ())
             self.now += 10 if healthy_checks < 12 else 0
@@ -124,14 +126,16 @@ class ScriptedRun(StrictAttributes):
         reasons: tuple[Reason, ...],
     ) -> None:
         snapshot = Snapshot(self.now, under_replicated, controller=101, releases=(self.release,))
-        self.note(
+        self.update_progress(
             health=health, healthy=healthy_checks, count=12, reasons=reasons, snapshot=snapshot
         )
 
     def _set_under_replicated(self, under_replicated: int | None) -> None:
         """Update the number of under-replicated partitions while brokers are stopped."""
         if self.progress.snapshot is not None:
-            self.note(snapshot=self.progress.snapshot.counted_again(under_replicated, self.now))
+            self.update_progress(
+                snapshot=self.progress.snapshot.counted_again(under_replicated, self.now)
+            )
 
     def stop(self, ids: Sequence[int]) -> None:
         """Stop brokers, and wait until they are gone."""
@@ -182,14 +186,14 @@ class ScriptedRun(StrictAttributes):
     def roll(self, until: int | None = None) -> None:
         """Restart all brokers, or those up to an id."""
         ids = [record.broker.id for record in self.progress.records][:until]
-        self.note(began=self.now)
+        self.update_progress(began=self.now)
         self.wait(0)
-        self.note(rolling_since=self.now)
+        self.update_progress(rolling_since=self.now)
         for first in range(0, len(ids), self.batch):
             self.restart(ids[first : first + self.batch])
 
     def end(self, status: int, line: str, code: str, *commands: str) -> None:
-        self.note(step=Step.ENDED, brokers=())
+        self.update_progress(step=Step.ENDED, brokers=())
         self.content.follow(Outcome(status, line, code, commands))
 
 
@@ -212,7 +216,7 @@ def running() -> ScriptedRun:
         Reason("x", "31 under-replicated partitions, waiting for broker 5", seen_for_s=14.0),
     )
     snapshot = Snapshot(run.now, under_replicated=31, controller=101)
-    run.note(health=Health.UNHEALTHY, healthy=0, reasons=reasons, snapshot=snapshot)
+    run.update_progress(health=Health.UNHEALTHY, healthy=0, reasons=reasons, snapshot=snapshot)
     return run
 
 

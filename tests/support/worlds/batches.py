@@ -9,26 +9,36 @@ from tests.simulation.world import World
 from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER
 
 
-def on_one_machine(*natures: BrokerBehaviour, ends: str = ALL_NODES, **schedule: Any) -> Schedule:
+def on_one_machine(
+    *behaviours: BrokerBehaviour, stops_nodes: str = ALL_NODES, **overrides: Any
+) -> Schedule:
     """Return a schedule whose first three brokers share a machine.
 
     By default, a stop command on that machine stops all three.
     """
-    natures += (HEALTHY_BROKER,) * (4 - len(natures))
-    careless = [replace(one, stop=replace(one.stop, stops_nodes=ends)) for one in natures[:3]]
-    natures = (*careless, *natures[3:])
+    behaviours += (HEALTHY_BROKER,) * (4 - len(behaviours))
+    on_shared_machine = [
+        replace(behaviour, stop=replace(behaviour.stop, stops_nodes=stops_nodes))
+        for behaviour in behaviours[:3]
+    ]
+    behaviours = (*on_shared_machine, *behaviours[3:])
     return replace(
-        FOUR_BROKERS_IN_PAIRS, brokers=natures, registry=KRAFT, nodes_on_first_host=3, **schedule
+        FOUR_BROKERS_IN_PAIRS,
+        brokers=behaviours,
+        registry=KRAFT,
+        nodes_on_first_host=3,
+        **overrides,
     )
 
 
-def stopped_batches(story: SimulatedRun) -> list[list[int]]:
+def stopped_batches(run: SimulatedRun) -> list[list[int]]:
+    """Return the sorted ids of the brokers that were stopped in each batch."""
     batches: dict[int, list[int]] = {}
-    for sent in story.world.stops:
-        batches.setdefault(sent.batch, []).append(sent.server.id)
+    for stop in run.world.stops:
+        batches.setdefault(stop.batch, []).append(stop.server.id)
     return [sorted(batch) for batch in batches.values()]
 
 
-def refuse_stops(world: World, broker: int, times: int = 1) -> None:
+def refuse_stops(world: World, broker_id: int, times: int = 1) -> None:
     """Break the connection to a broker's host right before a stop command is sent."""
-    world.machine_of(world.servers[broker - 1]).refused_stops = times
+    world.machine_of(world.servers[broker_id - 1]).refused_stops = times

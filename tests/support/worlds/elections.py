@@ -12,17 +12,17 @@ class Elections(StrictAttributes):
 
     def __init__(self, *results: Sequence[Partition] | Exception | None) -> None:
         self.answers = list(results)
-        self.asked: list[list[int]] = []
+        self.requests: list[list[int]] = []
 
     def __call__(self, brokers: Collection[int], timeout: float) -> Sequence[Partition] | None:
-        self.asked.append(list(brokers))
+        self.requests.append(list(brokers))
         result = self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
         if isinstance(result, Exception):
             raise result
         return result
 
 
-def run(*results: Sequence[Partition] | Exception) -> SingleRestartWorld:
+def run_with_elections(*results: Sequence[Partition] | Exception) -> SingleRestartWorld:
     world = SingleRestartWorld()
     world.elect_leaders = Elections(*results)
     assert world.run().exit_code == 0

@@ -8,4 +8,4 @@ from tests.simulation import zookeeper
 @pytest.fixture
 def instant_zookeeper(monkeypatch: pytest.MonkeyPatch) -> None:
     """Remove the simulated ZooKeeper's latency, so that a test can hit a time limit exactly."""
-    monkeypatch.setattr(zookeeper, "ANSWER_S", 0.0)
+    monkeypatch.setattr(zookeeper, "RESPONSE_TIME_S", 0.0)

@@ -83,9 +83,9 @@ class SingleRestartWorld(World):
         assert self.roll.progress.snapshot is not None
         return self.roll.progress.snapshot
 
-    def run_with_report(self, folder: Path, status: int) -> dict[str, Any]:
+    def run_with_report(self, directory: Path, exit_code: int) -> dict[str, Any]:
         """Run the roll with a report file, and return the file's final content."""
-        path = folder / "r.json"
+        path = directory / "r.json"
         holder = {"user": "me", "host": "h", "pid": 1}
         run = Run(
             tool="1",
@@ -99,9 +99,9 @@ class SingleRestartWorld(World):
         )
         self.report.file = file = ReportFile(str(path), run, raising(AssertionError()))
         file.open()
-        message = self.run_expecting(status)
+        message = self.run_expecting(exit_code)
         report: dict[str, Any] = parse_report(path.read_text())
-        assert (report["status"], report["outcome"]) == (status, message)
+        assert (report["status"], report["outcome"]) == (exit_code, message)
         assert report["ended"] is not None
         assert (report["step"]["name"], report["step"]["brokers"]) == ("ended", [])
         return report
@@ -129,14 +129,14 @@ RAISE_ERROR = raising(TASK_ERRORS[0])
 INTERNAL_ERROR = ZeroDivisionError()
 
 
-def silence_metrics(scene: SingleRestartWorld) -> None:
-    scene.proxies[0].down_until = FOREVER  # type: ignore[union-attr]
+def silence_metrics(world: SingleRestartWorld) -> None:
+    world.proxies[0].down_until = FOREVER  # type: ignore[union-attr]
 
 
-def start_externally(scene: SingleRestartWorld) -> None:
-    scene.clock.sleep(20)
-    scene.server.launch()
-    scene.clock.sleep(40)
+def start_externally(world: SingleRestartWorld) -> None:
+    world.clock.sleep(20)
+    world.server.launch()
+    world.clock.sleep(40)
 
 
 def three_voter_state(*lagging_ids: int) -> ClusterState:

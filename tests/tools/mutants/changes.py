@@ -18,10 +18,19 @@ from pathlib import Path
 from types import CodeType, FunctionType
 from typing import Any
 
-PAIRS = {ast.Lt: ast.LtE, ast.Gt: ast.GtE, ast.Eq: ast.NotEq, ast.In: ast.NotIn, ast.Is: ast.IsNot}
-TURNED = {**PAIRS, **{second: first for first, second in PAIRS.items()}}
-ORDERS = {ast.Lt: "lt", ast.LtE: "le", ast.Gt: "gt", ast.GtE: "ge"}
-SWAPPED = {"min": "max", "max": "min", "any": "all", "all": "any"}
+OPERATOR_PAIRS = {
+    ast.Lt: ast.LtE,
+    ast.Gt: ast.GtE,
+    ast.Eq: ast.NotEq,
+    ast.In: ast.NotIn,
+    ast.Is: ast.IsNot,
+}
+SWAPPED_OPERATORS = {
+    **OPERATOR_PAIRS,
+    **{second: first for first, second in OPERATOR_PAIRS.items()},
+}
+ORDERING_OPERATORS = {ast.Lt: "lt", ast.LtE: "le", ast.Gt: "gt", ast.GtE: "ge"}
+SWAPPED_FUNCTIONS = {"min": "max", "max": "min", "any": "all", "all": "any"}
 
 
 @dataclass(frozen=True)
@@ -35,7 +44,7 @@ class Mutation:
 
 
 @dataclass(frozen=True)
-class Place:
+class MutationSite:
     """A mutation site, at which ``new`` replaces ``old``.
 
     ``probe`` is the name of the `Probes` method that wraps the expression ``watched``.
@@ -47,22 +56,29 @@ class Place:
     probe: str
 
 
-def places(node: ast.AST, function: str = "") -> Iterator[tuple[str, Place]]:
+def mutation_sites(node: ast.AST, function: str = "") -> Iterator[tuple[str, MutationSite]]:
     """Yield each mutation site with the name of its function.
 
     Code outside functions is skipped, because it has already run at import time.
     """
     if function:
-        yield from ((function, place) for place in _places_at(node))
+        yield from ((function, site) for site in _sites_at(node))
     is_function = isinstance(node, ast.FunctionDef)
     for child in node.body if is_function else ast.iter_child_nodes(node):
-        yield from places(child, node.name if is_function else function)
+        yield from mutation_sites(child, node.name if is_function else function)
 
 
-def _places_at(node: ast.AST) -> Iterator[Place]:
+def _sites_at(node: ast.AST) -> Iterator[MutationSite]:
     if isinstance(node, ast.Compare) and len(node.ops) == 1:
-        turned = ast.Compare(node.left, [TURNED[type(node.ops[0])]()], node.comparators)
-        yield Place(node, turned, node, "order" if type(node.ops[0]) in ORDERS else "always")
+        swapped_comparison = ast.Compare(
+            node.left, [SWAPPED_OPERATORS[type(node.ops[0])]()], node.comparators
+        )
+        yield MutationSite(
+            node,
+            swapped_comparison,
+            node,
+            "order" if type(node.ops[0]) in ORDERING_OPERATORS else "always",
+        )
     elif isinstance(node, ast.BoolOp):
         for dropped in node.values:
             kept = [value for value in node.values if value is not dropped]
@@ -71,30 +87,37 @@ def _places_at(node: ast.AST) -> Iterator[Place]:
                 probe += "_or_value"
             if any(isinstance(part, ast.NamedExpr) for part in ast.walk(dropped)):
                 probe = "always"
-            yield Place(node, ast.BoolOp(node.op, kept) if kept[1:] else kept[0], dropped, probe)
+            yield MutationSite(
+                node, ast.BoolOp(node.op, kept) if kept[1:] else kept[0], dropped, probe
+            )
     elif isinstance(node, ast.If):
-        yield Place(node.test, ast.Constant(False), node.test, "if_true")
-    elif isinstance(node, ast.Call) and getattr(node.func, "id", "") in SWAPPED:
-        yield Place(node.func, ast.Name(SWAPPED[node.func.id], ast.Load()), node, "always")
+        yield MutationSite(node.test, ast.Constant(False), node.test, "if_true")
+    elif isinstance(node, ast.Call) and getattr(node.func, "id", "") in SWAPPED_FUNCTIONS:
+        yield MutationSite(
+            node.func, ast.Name(SWAPPED_FUNCTIONS[node.func.id], ast.Load()), node, "always"
+        )
 
 
-def changes_of(path: Path, root: Path) -> Iterator[Mutation]:
+def mutations_of(path: Path, root: Path) -> Iterator[Mutation]:
     counts: Counter[str] = Counter()
-    for number, (function, place) in enumerate(places(ast.parse(_source(path)))):
-        old, new = ast.unparse(place.old), ast.unparse(place.new)
+    for number, (function, site) in enumerate(mutation_sites(ast.parse(_source(path)))):
+        old = ast.unparse(site.old)
+        new = ast.unparse(site.new)
         name = f"{path.relative_to(root)} {function}: {old}  ->  {new}"
         counts[name] += 1
-        again = f"  ({counts[name]})" if counts[name] > 1 else ""
-        yield Mutation(path, place.old.lineno, number, name + again)
+        suffix = f"  ({counts[name]})" if counts[name] > 1 else ""
+        yield Mutation(path, site.old.lineno, number, name + suffix)
 
 
-def make(change: Mutation) -> None:
+def apply_mutation(mutation: Mutation) -> None:
     """Apply a mutation to the functions that are loaded in this process."""
-    tree = ast.parse(_source(change.path))
-    _, place = list(places(tree))[change.number]
+    tree = ast.parse(_source(mutation.path))
+    _, site = list(mutation_sites(tree))[mutation.number]
     # Keep the old expression in a dead branch, because a closure must keep its free variables.
-    new = ast.IfExp(ast.Constant(True), place.new, place.old)
-    _put_in_place(change.path, _rewritten(tree, lambda node: new if node is place.old else node))
+    new = ast.IfExp(ast.Constant(True), site.new, site.old)
+    _patch_loaded_functions(
+        mutation.path, _rewritten(tree, lambda node: new if node is site.old else node)
+    )
 
 
 class Probes:
@@ -104,33 +127,37 @@ class Probes:
         self.hit: set[str] = set()
 
     @contextmanager
-    def watching(self, changes: Sequence[Mutation]) -> Iterator[None]:
+    def watching(self, mutations: Sequence[Mutation]) -> Iterator[None]:
         """Instrument the loaded functions with a probe for each mutation while the block runs."""
-        paths = {change.path for change in changes}
+        paths = {mutation.path for mutation in mutations}
         for path in paths:
-            self._put_in([change for change in changes if change.path == path])
+            self._install_probes([mutation for mutation in mutations if mutation.path == path])
         yield
         for path in paths:
-            _put_in_place(path, ast.parse(_source(path)))
+            _patch_loaded_functions(path, ast.parse(_source(path)))
 
-    def _put_in(self, changes: Sequence[Mutation]) -> None:
-        tree = ast.parse(_source(changes[0].path))
-        all_places = [place for _, place in places(tree)]
+    def _install_probes(self, mutations: Sequence[Mutation]) -> None:
+        tree = ast.parse(_source(mutations[0].path))
+        sites = [site for _, site in mutation_sites(tree)]
         probes: dict[ast.AST, list[tuple[str, str]]] = {}
-        for change in changes:
-            place = all_places[change.number]
-            probes.setdefault(place.watched, []).append((place.probe, change.name))
+        for mutation in mutations:
+            site = sites[mutation.number]
+            probes.setdefault(site.watched, []).append((site.probe, mutation.name))
 
         def with_probes(node: ast.AST) -> ast.AST:
             for probe, name in sorted(probes.get(node, ()), key=lambda pair: pair[0] != "order"):
                 values = [node]
                 if probe == "order":
-                    values = [ast.Constant(ORDERS[type(node.ops[0])]), node.left, *node.comparators]
+                    values = [
+                        ast.Constant(ORDERING_OPERATORS[type(node.ops[0])]),
+                        node.left,
+                        *node.comparators,
+                    ]
                 method = ast.Attribute(ast.Name("__probes__", ast.Load()), probe, ast.Load())
                 node = ast.copy_location(ast.Call(method, [ast.Constant(name), *values], []), node)
             return node
 
-        _put_in_place(changes[0].path, _rewritten(tree, with_probes), __probes__=self)
+        _patch_loaded_functions(mutations[0].path, _rewritten(tree, with_probes), __probes__=self)
 
     def always(self, name: str, value: Any) -> Any:
         self.hit.add(name)
@@ -167,21 +194,21 @@ def _rewritten(tree: ast.Module, replace: Callable[[ast.AST], ast.AST]) -> ast.M
     return ast.fix_missing_locations(Rewriter().visit(tree))
 
 
-def _put_in_place(path: Path, tree: ast.Module, **variables: object) -> None:
+def _patch_loaded_functions(path: Path, tree: ast.Module, **variables: object) -> None:
     codes = [compile(tree, str(path), "exec", dont_inherit=True)]
     for code in codes:  # the list grows to include nested code objects
         codes += [constant for constant in code.co_consts if isinstance(constant, CodeType)]
-    by_place = {(code.co_name, code.co_firstlineno): code for code in codes}
+    codes_by_location = {(code.co_name, code.co_firstlineno): code for code in codes}
     for function in _functions():
         old = function.__code__
         # Skip lambdas: two may share a line, and a patched function creates its lambdas anew.
         if old.co_filename == str(path) and old.co_name != "<lambda>":
-            function.__code__ = by_place[old.co_name, old.co_firstlineno]
+            function.__code__ = codes_by_location[old.co_name, old.co_firstlineno]
             function.__globals__.update(variables)
 
 
 @cache
 def _functions() -> list[FunctionType]:
-    functions = [thing for thing in gc.get_objects() if isinstance(thing, FunctionType)]
+    functions = [candidate for candidate in gc.get_objects() if isinstance(candidate, FunctionType)]
     gc.freeze()  # otherwise garbage collection makes each forked process copy all memory
     return functions

@@ -19,23 +19,23 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.mutants.changes import Mutation, Probes, make
+from tests.tools.mutants.changes import Mutation, Probes, apply_mutation
 
 # A test that overruns by this much is treated as hung. No test's own timeout is this long.
-HANGS_S = 30.0
+HANG_TIMEOUT_S = 30.0
 
 
-def forked(events: Iterator) -> list:
+def consume_in_fork(events: Iterator) -> list:
     """Consume an iterator in a forked process, and return what it yielded before the exit.
 
     Raise `RuntimeError` if the iterator raised, so that the error is not mistaken for a test
     failure.
     """
-    with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryFile() as file:
+    with tempfile.TemporaryDirectory() as directory, tempfile.TemporaryFile() as file:
         if not (pid := os.fork()):
             try:
                 os.setsid()
-                os.environ["PYTEST_DEBUG_TEMPROOT"] = folder
+                os.environ["PYTEST_DEBUG_TEMPROOT"] = directory
                 os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
                 os.dup2(1, 2)
                 for event in events:
@@ -58,45 +58,51 @@ def forked(events: Iterator) -> list:
     return results
 
 
-def passes(item: pytest.Item, following: pytest.Item | None, limit_s: float) -> bool:
+def passes(item: pytest.Item, next_item: pytest.Item | None, limit_s: float) -> bool:
     """Run a test, and return whether it passed within ``limit_s``.
 
     A mutant may hang the test. The timeout then raises a test failure, so that the fixtures still
     stop their servers. If the code under test swallows that exception, the process exits.
     """
-    failed = item.session.testsfailed
-    signal.signal(signal.SIGALRM, lambda *_: pytest.fail("it takes too long"))
+    failures_before = item.session.testsfailed
+    signal.signal(signal.SIGALRM, lambda *_: pytest.fail("the test timed out"))
     signal.setitimer(signal.ITIMER_REAL, limit_s)
     faulthandler.dump_traceback_later(limit_s + 5, exit=True, file=2)
-    item.config.hook.pytest_runtest_protocol(item=item, nextitem=following)
+    item.config.hook.pytest_runtest_protocol(item=item, nextitem=next_item)
     remaining_s, _ = signal.setitimer(signal.ITIMER_REAL, 0)
-    return item.session.testsfailed == failed and remaining_s > 0
+    return item.session.testsfailed == failures_before and remaining_s > 0
 
 
 class Trials:
     """Finds a test that kills each mutant.
 
-    ``known`` maps each mutant's name to the test that killed it in an earlier run. ``limit_s`` is
-    the time budget for the tests of one mutant.
+    ``known_killers`` maps each mutant's name to the test that killed it in an earlier run.
+    ``limit_s`` is the time budget for the tests of one mutant.
     """
 
-    def __init__(self, items: Sequence[pytest.Item], known: dict[str, str], limit_s: float) -> None:
+    def __init__(
+        self, items: Sequence[pytest.Item], known_killers: dict[str, str], limit_s: float
+    ) -> None:
         self._items = {item.nodeid: item for item in items}
-        self._known = known
+        self._known_killers = known_killers
         self._limit_s = limit_s
         self._seconds: dict[str, float] = {}  # the normal duration of each test
         self._tests: dict[str, list[str]] = defaultdict(list)  # the tests that each mutant affects
-        self._noticed: Counter[tuple[Path, str]] = Counter()  # kills per source file and test
+        self._kill_counts: Counter[tuple[Path, str]] = Counter()  # per source file and test
 
-    def learn(self, changes: Sequence[Mutation], pool: ThreadPoolExecutor) -> list[str]:
+    def find_affected_tests(
+        self, mutations: Sequence[Mutation], pool: ThreadPoolExecutor
+    ) -> list[str]:
         """Run all tests once with probes, to find out which tests each mutation affects.
 
         Return the tests that fail without any mutation.
         """
         files = [list(items) for _, items in groupby(self._items.values(), lambda item: item.path)]
         probes = Probes()
-        with probes.watching(changes):
-            results = list(pool.map(forked, [self._probe(probes, items) for items in files]))
+        with probes.watching(mutations):
+            results = list(
+                pool.map(consume_in_fork, [self._probe(probes, items) for items in files])
+            )
         for test, seconds, names in chain(*results):
             self._seconds[test] = seconds
             for name in names:
@@ -104,31 +110,32 @@ class Trials:
         return [test for test in self._items if test not in self._seconds]
 
     def _probe(self, probes: Probes, items: Sequence[pytest.Item]) -> Iterator:
-        for item, following in zip_longest(items, items[1:]):
-            began, probes.hit = time.monotonic(), set()
-            if passes(item, following, limit_s=600):
-                yield item.nodeid, time.monotonic() - began, set(probes.hit)
+        for item, next_item in zip_longest(items, items[1:]):
+            began_at = time.monotonic()
+            probes.hit = set()
+            if passes(item, next_item, limit_s=600):
+                yield item.nodeid, time.monotonic() - began_at, set(probes.hit)
 
-    def test_that_notices(self, change: Mutation) -> str | None:
+    def find_killing_test(self, mutation: Mutation) -> str | None:
         """Return a test that fails twice with the mutation and passes without it, or None."""
-        tests = list(self._within_limit(self._most_promising_first(change)))
-        while tests and (test := self._first_to_fail(change, tests, HANGS_S / 3)):
-            if self._first_to_fail(change, [test]) and not self._first_to_fail(None, [test]):
-                self._noticed[change.path, test] += 1
+        tests = list(self._within_limit(self._most_promising_first(mutation)))
+        while tests and (test := self._first_to_fail(mutation, tests, HANG_TIMEOUT_S / 3)):
+            if self._first_to_fail(mutation, [test]) and not self._first_to_fail(None, [test]):
+                self._kill_counts[mutation.path, test] += 1
                 return test
             tests = tests[tests.index(test) + 1 :]
         return None
 
-    def count_tests(self, change: Mutation) -> int:
-        return len(self._tests[change.name])
+    def count_tests(self, mutation: Mutation) -> int:
+        return len(self._tests[mutation.name])
 
-    def _most_promising_first(self, change: Mutation) -> list[str]:
+    def _most_promising_first(self, mutation: Mutation) -> list[str]:
         def cost(test: str) -> float:
-            if test == self._known.get(change.name):
+            if test == self._known_killers.get(mutation.name):
                 return 0.0
-            return (self._seconds[test] + 0.02) / (1 + 10 * self._noticed[change.path, test])
+            return (self._seconds[test] + 0.02) / (1 + 10 * self._kill_counts[mutation.path, test])
 
-        return sorted(self._tests[change.name], key=cost)
+        return sorted(self._tests[mutation.name], key=cost)
 
     def _within_limit(self, tests: Iterable[str]) -> Iterator[str]:
         remaining_s = self._limit_s
@@ -138,19 +145,22 @@ class Trials:
             remaining_s -= self._seconds[test]
 
     def _first_to_fail(
-        self, change: Mutation | None, tests: Sequence[str], hangs_s: float = HANGS_S
+        self,
+        mutation: Mutation | None,
+        tests: Sequence[str],
+        hang_timeout_s: float = HANG_TIMEOUT_S,
     ) -> str | None:
         items = [self._items[test] for test in tests]
-        passed = len(forked(self._until_failure(change, items, hangs_s)))
-        return tests[passed] if passed < len(tests) else None
+        passed_count = len(consume_in_fork(self._until_failure(mutation, items, hang_timeout_s)))
+        return tests[passed_count] if passed_count < len(tests) else None
 
     def _until_failure(
-        self, change: Mutation | None, items: Sequence[pytest.Item], hangs_s: float
+        self, mutation: Mutation | None, items: Sequence[pytest.Item], hang_timeout_s: float
     ) -> Iterator[str]:
         items[0].config.option.maxfail = 1  # makes pytest tear down all fixtures after a failure
-        if change:
-            make(change)
-        for item, following in zip_longest(items, items[1:]):
-            if not passes(item, following, limit_s=hangs_s + 5 * self._seconds[item.nodeid]):
+        if mutation:
+            apply_mutation(mutation)
+        for item, next_item in zip_longest(items, items[1:]):
+            if not passes(item, next_item, limit_s=hang_timeout_s + 5 * self._seconds[item.nodeid]):
                 return
             yield item.nodeid

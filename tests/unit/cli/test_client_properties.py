@@ -391,7 +391,7 @@ def cluster_id_over_tls(
 
 def test_ca_is_loaded_from_a_file_or_inline(tmp_path: Path, ca: CertificateAuthority) -> None:
     # Trusting an intermediate CA is enough, even without its root CA.
-    intermediate_ca = CertificateAuthority(tmp_path, "issuing", above=ca)
+    intermediate_ca = CertificateAuthority(tmp_path, "issuing", parent=ca)
     access = read_properties(tmp_path, *truststore_properties(intermediate_ca))
     assert cluster_id_over_tls(access, intermediate_ca) == "fake-cluster"
 

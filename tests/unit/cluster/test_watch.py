@@ -35,11 +35,11 @@ from kafka_rolling_restart.settings.run import AvailabilityRule
 from tests.simulation.clock import WorldClock
 from tests.support.fakes.common import HEALTHY_METRICS, NoClusterState
 from tests.support.fakes.watch import (
-    ANSWERS,
     BROKER_1,
     BROKER_2,
     BROKER_3,
-    NO_PROXY,
+    HEALTHY_READING,
+    PROXY_REFUSED,
     FakeMetricsSource,
     FakeRegistry,
     make_watch,
@@ -65,7 +65,7 @@ STOPPING = LostBrokers(stopping=(BROKER_1,))
 @pytest.mark.parametrize(
     ("members", "reading", "is_stopping", "expected_losses"),
     [
-        pytest.param([1], ANSWERS, None, NONE_LOST, id="registered and responding"),
+        pytest.param([1], HEALTHY_READING, None, NONE_LOST, id="registered and responding"),
         pytest.param([1], TIMEOUT, None, NONE_LOST, id="registered with late metrics"),
         pytest.param(
             [1],
@@ -82,17 +82,19 @@ STOPPING = LostBrokers(stopping=(BROKER_1,))
             NONE_LOST,
             id="registered and the ping succeeds",
         ),
-        pytest.param([], ANSWERS, None, GONE, id="not registered"),
+        pytest.param([], HEALTHY_READING, None, GONE, id="not registered"),
         pytest.param([1], NODE_REFUSED, None, GONE, id="killed but still registered"),
-        pytest.param([1], NO_PROXY, None, UNSEEN, id="registered but the proxy is down"),
-        pytest.param(None, ANSWERS, None, NONE_LOST, id="no registry but responding"),
+        pytest.param([1], PROXY_REFUSED, None, UNSEEN, id="registered but the proxy is down"),
+        pytest.param(None, HEALTHY_READING, None, NONE_LOST, id="no registry but responding"),
         pytest.param(None, NODE_REFUSED, None, GONE, id="no registry and the JVM is down"),
-        pytest.param(None, NO_PROXY, None, UNSEEN, id="no registry and the proxy is down"),
+        pytest.param(None, PROXY_REFUSED, None, UNSEEN, id="no registry and the proxy is down"),
         pytest.param(None, TIMEOUT, None, UNSEEN, id="no registry and late metrics"),
-        pytest.param(None, NO_PROXY, True, STOPPING, id="only the host reports a shutdown"),
-        pytest.param([1], ANSWERS, True, STOPPING, id="still serving during a controlled shutdown"),
-        pytest.param([1], ANSWERS, False, NONE_LOST, id="the host reports no shutdown"),
-        pytest.param([], ANSWERS, True, GONE, id="unregistered during a shutdown"),
+        pytest.param(None, PROXY_REFUSED, True, STOPPING, id="only the host reports a shutdown"),
+        pytest.param(
+            [1], HEALTHY_READING, True, STOPPING, id="still serving during a controlled shutdown"
+        ),
+        pytest.param([1], HEALTHY_READING, False, NONE_LOST, id="the host reports no shutdown"),
+        pytest.param([], HEALTHY_READING, True, GONE, id="unregistered during a shutdown"),
     ],
 )
 def test_final_check_classifies_a_broker_as_gone_present_or_unknown(
@@ -117,7 +119,7 @@ def test_final_check_classifies_a_broker_as_gone_present_or_unknown(
 def test_without_zookeeper_cached_metrics_do_not_prove_that_a_broker_is_up(
     read_at, uptime_ms, expected_losses
 ) -> None:
-    source = FakeMetricsSource(ANSWERS)
+    source = FakeMetricsSource(HEALTHY_READING)
     watch = make_watch(source, FakeRegistry(members=None))
     watch.read_first()
     source.reading = MetricsReading(
@@ -133,12 +135,14 @@ def test_without_zookeeper_cached_metrics_do_not_prove_that_a_broker_is_up(
 def test_final_check_sends_no_request_if_nothing_was_stopped() -> None:
     registry: Any = FakeRegistry()
     registry.observe = lambda *_: pytest.fail("the registry may be down, so it must not be queried")
-    assert make_watch(FakeMetricsSource(ANSWERS), registry).missing([], limit=5) == NONE_LOST
+    assert (
+        make_watch(FakeMetricsSource(HEALTHY_READING), registry).missing([], limit=5) == NONE_LOST
+    )
 
 
 def test_node_stays_absent_until_the_membership_of_all_nodes_is_known() -> None:
     registry: Any = FakeRegistry()
-    sources = dict.fromkeys((1, 2), FakeMetricsSource(ANSWERS))
+    sources = dict.fromkeys((1, 2), FakeMetricsSource(HEALTHY_READING))
     watch = ClusterWatch({1: BROKER_1, 2: BROKER_2}, registry, sources, WorldClock())
     for presence_of_broker_2, expected_absent in (
         (Presence.ABSENT, {2}),
@@ -153,7 +157,7 @@ def test_node_stays_absent_until_the_membership_of_all_nodes_is_known() -> None:
 
 def test_broker_whose_metrics_show_a_shutdown_is_reported_as_stopping() -> None:
     pending_controlled_shutdown = replace(HEALTHY_METRICS, state=6)
-    source = FakeMetricsSource(replace(ANSWERS, metrics=pending_controlled_shutdown))
+    source = FakeMetricsSource(replace(HEALTHY_READING, metrics=pending_controlled_shutdown))
     watch = make_watch(source)
     watch.read_first()
     assert watch.missing([BROKER_1], limit=5) == NONE_LOST  # this reading may be cached
@@ -174,14 +178,14 @@ def test_shutdown_seen_by_the_host_overrides_the_metrics() -> None:
     assert replace(healthy_reading, host_says_stopping=True).is_stopping is True
 
 
-RETRIED_READING = replace(ANSWERS, asked_at=9.0, answered_at=9.0)
+RETRIED_READING = replace(HEALTHY_READING, asked_at=9.0, answered_at=9.0)
 
 
 @pytest.mark.parametrize(
     ("logs_in", "first_reading", "expected_reading"),
     [
         pytest.param(True, TIMEOUT, RETRIED_READING, id="timeout during the login"),
-        pytest.param(True, ANSWERS, ANSWERS, id="success"),
+        pytest.param(True, HEALTHY_READING, HEALTHY_READING, id="success"),
         pytest.param(False, TIMEOUT, TIMEOUT, id="timeout without a login"),
     ],
 )
@@ -191,12 +195,12 @@ def test_failed_first_reading_is_retried_if_it_needed_an_ssh_login(
     source = FakeMetricsSource(first_reading)
     readings = [first_reading, RETRIED_READING]
     source.read = lambda: readings.pop(0)  # type: ignore[method-assign]
-    sources = {1: source, 2: FakeMetricsSource(ANSWERS)}
+    sources = {1: source, 2: FakeMetricsSource(HEALTHY_READING)}
     watch = ClusterWatch(
         {1: BROKER_1, 2: BROKER_2}, FakeRegistry(), sources, WorldClock(), logs_in=logs_in
     )
 
-    assert watch.read_first() == {1: expected_reading, 2: ANSWERS}
+    assert watch.read_first() == {1: expected_reading, 2: HEALTHY_READING}
 
 
 class BlockingMetrics(FakeMetricsSource):
@@ -211,7 +215,7 @@ class BlockingMetrics(FakeMetricsSource):
 
 @pytest.fixture
 def blocking_metrics() -> Iterator[BlockingMetrics]:
-    source = BlockingMetrics(ANSWERS)
+    source = BlockingMetrics(HEALTHY_READING)
     source.may_respond = threading.Event()
     yield source
     source.may_respond.set()
@@ -222,7 +226,9 @@ TIMEOUT_REASON = "timed out reading its metrics after 0.1 s (--metrics-timeout)"
 
 def test_reading_all_metrics_times_out_if_sources_hang(blocking_metrics: BlockingMetrics) -> None:
     sources = dict.fromkeys(range(1, 500), blocking_metrics)
-    sources[500] = FakeMetricsSource(ANSWERS)  # never read, because all reader threads are blocked
+    sources[500] = FakeMetricsSource(
+        HEALTHY_READING
+    )  # never read, because all reader threads are blocked
     watch = ClusterWatch({}, FakeRegistry(), sources, Clock(), patience=0.1)
 
     readings = watch.metrics.read_all()
@@ -250,7 +256,7 @@ def test_registered_brokers_with_late_metrics_are_not_reported_as_lost(
 
 
 def test_metrics_are_read_per_broker_and_listeners_are_pinged_together() -> None:
-    exporter_reading = replace(ANSWERS, jvm=None, shows_process=False)
+    exporter_reading = replace(HEALTHY_READING, jvm=None, shows_process=False)
     sources = {
         1: FakeMetricsSource(exporter_reading),
         2: FakeMetricsSource(replace(exporter_reading, shows_metrics=False)),
@@ -280,7 +286,7 @@ def test_reading_of_one_broker_is_marked_late_after_the_timeout(
     assert source.read().reason == TIMEOUT_REASON
 
     blocking_metrics.may_respond.set()
-    assert source.read() == ANSWERS
+    assert source.read() == HEALTHY_READING
 
 
 def test_controllers_without_an_agent_are_reported_once_and_dropped() -> None:
@@ -288,11 +294,11 @@ def test_controllers_without_an_agent_are_reported_once_and_dropped() -> None:
     offline_reading = MetricsReading(
         asked_at=0, answered_at=0, metrics=Metrics(state=RUNNING, offline_partitions=4)
     )
-    unreachable_source = FakeMetricsSource(NO_PROXY)
+    unreachable_source = FakeMetricsSource(PROXY_REFUSED)
     caching_source = FakeMetricsSource(replace(offline_reading, max_age=300))
     controllers = {7: unreachable_source, 8: FakeMetricsSource(offline_reading), 9: caching_source}
-    watch = make_watch(FakeMetricsSource(ANSWERS), controller_metrics=controllers)
-    assert watch.metrics.drop_useless_controllers() == {7: NO_PROXY, 9: caching_source.reading}
+    watch = make_watch(FakeMetricsSource(HEALTHY_READING), controller_metrics=controllers)
+    assert watch.metrics.drop_useless_controllers() == {7: PROXY_REFUSED, 9: caching_source.reading}
     assert watch.metrics.drop_useless_controllers() == {}
 
     # Controller 7 has been dropped, so its metrics are ignored even if they become available.
@@ -310,7 +316,8 @@ def test_metrics_of_another_broker_are_not_attributed_to_a_down_broker() -> None
         for broker_id in (1, 2)
     }
     sources = {
-        broker_id: FakeMetricsSource(replace(ANSWERS, jvm=jvm)) for broker_id, jvm in jvms.items()
+        broker_id: FakeMetricsSource(replace(HEALTHY_READING, jvm=jvm))
+        for broker_id, jvm in jvms.items()
     }
     watch = ClusterWatch(
         {1: BROKER_1, 2: BROKER_2}, FakeRegistry(members=[1, 2]), sources, WorldClock()
@@ -326,13 +333,13 @@ def test_metrics_of_another_broker_are_not_attributed_to_a_down_broker() -> None
     assert "no metrics of broker 1" in watch.check().why
 
     new_jvm = replace(jvms[1], start_ms=2000)
-    sources[1].reading = replace(ANSWERS, jvm=new_jvm)
+    sources[1].reading = replace(HEALTHY_READING, jvm=new_jvm)
     watch.history.jvms.came_back(1, new_jvm)
     assert watch.metrics.read_all()[1].jvm == new_jvm
 
 
 def test_unnamed_jvms_with_the_same_start_time_are_not_treated_as_one() -> None:
-    sources = {1: FakeMetricsSource(ANSWERS), 2: FakeMetricsSource(ANSWERS)}
+    sources = {1: FakeMetricsSource(HEALTHY_READING), 2: FakeMetricsSource(HEALTHY_READING)}
     watch = ClusterWatch(
         {1: BROKER_1, 2: BROKER_2}, FakeRegistry(members=[1, 2]), sources, WorldClock()
     )
@@ -347,7 +354,7 @@ def test_broker_is_stuck_after_a_minute_without_a_partition_catching_up() -> Non
         for number in range(2)
     )
     registry: Any = FakeRegistry()
-    watch = make_watch(FakeMetricsSource(ANSWERS), registry)
+    watch = make_watch(FakeMetricsSource(HEALTHY_READING), registry)
 
     for elapsed_s, count, expected_stuck_broker in (
         (0, 2, None),
@@ -375,13 +382,13 @@ def test_broker_is_stuck_after_a_minute_without_a_partition_catching_up() -> Non
 @pytest.mark.parametrize(
     ("members_while_down", "reading_while_down"),
     [
-        pytest.param([], ANSWERS, id="unregistered while down"),
+        pytest.param([], HEALTHY_READING, id="unregistered while down"),
         pytest.param([1], TIMEOUT, id="metrics time out while down"),
     ],
 )
 def test_stuck_timer_starts_when_the_broker_is_back(members_while_down, reading_while_down) -> None:
     under_replicated = (Partition("orders", number=0, replicas=(1, 2), isr=(2,), leader=2),)
-    source = FakeMetricsSource(ANSWERS)
+    source = FakeMetricsSource(HEALTHY_READING)
     registry = FakeRegistry()
     registry.state = lambda *_: ClusterState(
         asked_at=0, answered_at=0, sources=(2,), under_replicated=under_replicated
@@ -398,7 +405,7 @@ def test_stuck_timer_starts_when_the_broker_is_back(members_while_down, reading_
     ):
         watch._clock.sleep(elapsed_s)
         registry._members = [1] if is_up else members_while_down
-        source.reading = ANSWERS if is_up else reading_while_down
+        source.reading = HEALTHY_READING if is_up else reading_while_down
         assert "just caught up" not in watch.check(RollPosition(pending=(1,))).why
         assert watch.blocking_broker_id == expected_stuck_broker
 
@@ -470,7 +477,7 @@ def test_waiting_for_reassignments_reports_an_unknown_state_once(state, expected
     rule = AvailabilityRule(waits_for_reassignments=True)
     registry: Any = FakeRegistry()
     registry.state = lambda *_: state
-    watch = make_watch(FakeMetricsSource(ANSWERS), registry, availability_rule=rule)
+    watch = make_watch(FakeMetricsSource(HEALTHY_READING), registry, availability_rule=rule)
 
     assert [reason.code for reason in watch.check().reasons] == [expected_code]
 
@@ -497,7 +504,7 @@ def test_postponed_stop_does_not_block_the_restart_that_it_waits_for() -> None:
 
 
 UNDER_REPLICATED = replace(
-    ANSWERS,
+    HEALTHY_READING,
     metrics=Metrics(state=RUNNING, under_replicated=1, offline_partitions=0, active_controllers=0),
 )
 
@@ -505,18 +512,18 @@ UNDER_REPLICATED = replace(
 @pytest.mark.parametrize(
     ("own_reading", "other_reading", "expected_codes"),
     [
-        pytest.param(NODE_REFUSED, ANSWERS, [], id="the broker to stop need not respond"),
+        pytest.param(NODE_REFUSED, HEALTHY_READING, [], id="the broker to stop need not respond"),
         pytest.param(
             NODE_REFUSED, NODE_REFUSED, ["no-metrics"], id="the other broker must respond"
         ),
         pytest.param(
             UNDER_REPLICATED,
-            ANSWERS,
+            HEALTHY_READING,
             ["under-replicated"],
             id="a follower of the broker to stop lags",
         ),
         pytest.param(
-            ANSWERS,
+            HEALTHY_READING,
             UNDER_REPLICATED,
             ["under-replicated"],
             id="a follower of the other broker lags",
@@ -547,7 +554,7 @@ def test_stale_readings_are_repeated_before_a_stop(age_s, took_s, expected_reads
     """A reading is not repeated if it takes longer than its age, as the others would go stale."""
     now = WorldClock().now()
     source = FakeMetricsSource(
-        replace(ANSWERS, asked_at=now - age_s - took_s, answered_at=now - age_s)
+        replace(HEALTHY_READING, asked_at=now - age_s - took_s, answered_at=now - age_s)
     )
     make_watch(source).before_stop.check(timeout=3.0, batch=[1], rule=AvailabilityRule())
 
@@ -557,7 +564,7 @@ def test_stale_readings_are_repeated_before_a_stop(age_s, took_s, expected_reads
 def test_only_restarted_brokers_are_polled_between_health_checks() -> None:
     registry: Any = FakeRegistry(members=[])
     registry.state = lambda *_: ClusterState(asked_at=0, answered_at=0, sources=(2,))
-    watch = make_watch(FakeMetricsSource(ANSWERS), registry)
+    watch = make_watch(FakeMetricsSource(HEALTHY_READING), registry)
     watch.check()
 
     original_observe = registry.observe
@@ -583,7 +590,8 @@ def test_stop_does_not_rely_on_a_broker_that_came_back_and_died_again() -> None:
     def read_many(ids: Collection[int], *, timeout: float = 1.0) -> dict[int, MetricsReading]:
         pinged_ids.extend(ids)
         return {
-            broker_id: ANSWERS if broker_id in responding_ids else NODE_REFUSED for broker_id in ids
+            broker_id: HEALTHY_READING if broker_id in responding_ids else NODE_REFUSED
+            for broker_id in ids
         }
 
     registry: Any = FakeRegistry()
@@ -592,7 +600,7 @@ def test_stop_does_not_rely_on_a_broker_that_came_back_and_died_again() -> None:
     registry.placement = lambda *_: Placement(
         topics=(Topic("orders", partitions=(replicas,), min_in_sync=1),)
     )
-    watch = make_watch(FakeMetricsSource(ANSWERS), registry, read_many=read_many)
+    watch = make_watch(FakeMetricsSource(HEALTHY_READING), registry, read_many=read_many)
     watch.check()
     assert reasons_not_to_stop(watch, [1]) == []
     assert pinged_ids == [1, 3]  # broker 3 was down during the first check
@@ -618,8 +626,8 @@ def test_listener_that_responded_in_a_healthy_cluster_must_keep_responding(
 ) -> None:
     """This applies even if the broker's metrics look healthy."""
     registry: Any = FakeRegistry()
-    source = FakeMetricsSource(ANSWERS)
-    listener = FakeMetricsSource(ANSWERS)
+    source = FakeMetricsSource(HEALTHY_READING)
+    listener = FakeMetricsSource(HEALTHY_READING)
 
     def read_many(ids: Collection[int], **_: float) -> dict[int, MetricsReading]:
         return dict.fromkeys(ids, listener.reading)
@@ -629,7 +637,7 @@ def test_listener_that_responded_in_a_healthy_cluster_must_keep_responding(
     watch.check()
 
     registry.state = lambda *_: HEALTHY_STATE
-    source.reading = replace(ANSWERS, jvm=Jvm(start_ms=1, uptime_ms=2))
+    source.reading = replace(HEALTHY_READING, jvm=Jvm(start_ms=1, uptime_ms=2))
     listener.reading = NODE_REFUSED
 
     assert [reason.code for reason in watch.check().reasons] == expected_codes
@@ -689,7 +697,7 @@ class LatePingCluster(FakeRegistry):
     def read_many(self, ids: Collection[int], *, timeout: float = 1.0) -> dict[int, MetricsReading]:
         self.late_pings -= 1
         return dict.fromkeys(
-            ids, replace(NODE_REFUSED, refusal=None) if self.late_pings >= 0 else ANSWERS
+            ids, replace(NODE_REFUSED, refusal=None) if self.late_pings >= 0 else HEALTHY_READING
         )
 
 
@@ -755,7 +763,7 @@ def test_new_topic_blocks_a_stop_if_availability_is_required() -> None:
     registry.placement = lambda *_: Placement(
         topics=(Topic("audit", partitions=(Replicas(assigned=(1,), in_sync=(1,)),), min_in_sync=1),)
     )
-    watch = make_watch(FakeMetricsSource(ANSWERS), registry)
+    watch = make_watch(FakeMetricsSource(HEALTHY_READING), registry)
     assert not reasons_not_to_stop(watch, [1])
 
     watch.availability = AvailabilityRule(is_required=True)

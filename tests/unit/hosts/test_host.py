@@ -22,7 +22,7 @@ from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.settings.secret import Secret
-from tests.support.fakes.shell import IN_ENGLISH, FakeShell, finish
+from tests.support.fakes.shell import C_LOCALE_PREFIX, FakeShell, finish
 
 JVM = Jvm(start_ms=0, uptime_ms=500_000, pid=77)
 # The `command_runs` query responds with the exit code of pgrep.
@@ -469,7 +469,7 @@ def test_sudo_password_goes_to_stdin_and_never_into_a_command_line() -> None:
     # sudo translates its messages, so every check must force the English locale.
     sudo_checks = [line for line in shell.queries if " sudo -" in line and "answer" not in line]
     assert sudo_checks
-    assert all(line.startswith(IN_ENGLISH) for line in sudo_checks)
+    assert all(line.startswith(C_LOCALE_PREFIX) for line in sudo_checks)
 
 
 @pytest.mark.parametrize(

@@ -306,31 +306,41 @@ CASES = [
         expected=BLIND,
         query=ProcessQuery(pattern="("),
     ),
-    case("hidepid without a unit", expected=BLIND, sees=False, query=NO_UNIT),
-    case("hidepid, and a JVM of the SSH user", KAFKA_JVM, sees=False, query=NO_UNIT),
-    case("hidepid with a unit", unit_lines(), sees=False),
+    case("hidepid without a unit", expected=BLIND, sees_all_processes=False, query=NO_UNIT),
+    case("hidepid, and a JVM of the SSH user", KAFKA_JVM, sees_all_processes=False, query=NO_UNIT),
+    case("hidepid with a unit", unit_lines(), sees_all_processes=False),
     case(
         "hidepid with a unit of docker",
         unit_lines(program="/usr/bin/docker"),
         expected=BLIND,
-        sees=False,
+        sees_all_processes=False,
     ),
-    case("hidepid, and a unit without a process", unit_lines(main=0), expected=BLIND, sees=False),
-    case("hidepid, and an old systemd", unit_lines(invocation=""), expected=BLIND, sees=False),
+    case(
+        "hidepid, and a unit without a process",
+        unit_lines(main=0),
+        expected=BLIND,
+        sees_all_processes=False,
+    ),
+    case(
+        "hidepid, and an old systemd",
+        unit_lines(invocation=""),
+        expected=BLIND,
+        sees_all_processes=False,
+    ),
     case(
         "hidepid, and a shell of the SSH user",
         unit_lines(main=800, name="sh"),
         expected=UNKNOWN,
-        sees=False,
+        sees_all_processes=False,
     ),
-    case("hidepid with a failed unit", FAILED_UNIT, expected=ABSENT, sees=False),
+    case("hidepid with a failed unit", FAILED_UNIT, expected=ABSENT, sees_all_processes=False),
     case(
         "hidepid with a unit that systemd has forgotten",
         UNLOADED_UNIT,
         expected=UNKNOWN,
-        sees=False,
+        sees_all_processes=False,
     ),
-    case("a truncated response", KAFKA_JVM, expected=UNKNOWN, end=False, query=NO_UNIT),
+    case("a truncated response", KAFKA_JVM, expected=UNKNOWN, is_complete=False, query=NO_UNIT),
     pytest.param(
         query_output(KAFKA_JVM).replace(HEAD[1], "self "),
         BY_UNIT,
@@ -395,7 +405,7 @@ def test_found_process_has_an_identity_and_an_age() -> None:
     )
     assert result.restarts == 2
 
-    hidden_process = choose(query_output(unit_lines(), sees=False), BY_UNIT)
+    hidden_process = choose(query_output(unit_lines(), sees_all_processes=False), BY_UNIT)
     assert hidden_process.jvm == Jvm(
         start_ms=1764034000150, uptime_ms=1999850, pid=812, identity=(BOOT_ID, INVOCATION)
     )
@@ -460,8 +470,12 @@ def test_running_or_forgotten_unit_has_no_exit_to_report() -> None:
         ),
         (query_output(RUNNING_UNIT, JVM_NOT_STOPPING), BY_UNIT, False),
         (query_output(unit_lines("deactivating", "stop-sigterm"), KAFKA_JVM), BY_UNIT, True),
-        (query_output(unit_lines("deactivating", "stop-sigterm"), sees=False), BY_UNIT, True),
-        (query_output(unit_lines(), sees=False), BY_UNIT, None),
+        (
+            query_output(unit_lines("deactivating", "stop-sigterm"), sees_all_processes=False),
+            BY_UNIT,
+            True,
+        ),
+        (query_output(unit_lines(), sees_all_processes=False), BY_UNIT, None),
         (query_output(unit_lines("deactivating", "stop-post", main=0)), BY_UNIT, None),
         (query_output(unit_lines("deactivating", sub="stop", main=800), DOCKER_JVM), BY_UNIT, True),
     ],
@@ -497,10 +511,14 @@ HIDDEN_JVM = Jvm(
         (stat_output(pid=812, ticks=490000), VISIBLE_JVM, ABSENT),  # the PID was reused
         (query_output(), VISIBLE_JVM, ABSENT),
         (stat_output(pid=812), JVM_OF_EARLIER_BOOT, ABSENT),
-        (query_output(sees=False), VISIBLE_JVM, ABSENT),  # the process used to be visible
+        (
+            query_output(sees_all_processes=False),
+            VISIBLE_JVM,
+            ABSENT,
+        ),  # the process used to be visible
         (query_output(["unread 812"]), VISIBLE_JVM, UNKNOWN),
         (query_output(["stat x"]), VISIBLE_JVM, UNKNOWN),
-        (query_output(end=False), VISIBLE_JVM, UNKNOWN),
+        (query_output(is_complete=False), VISIBLE_JVM, UNKNOWN),
         ("", VISIBLE_JVM, UNKNOWN),
         (query_output(), Jvm(start_ms=0, uptime_ms=0, pid=812), UNKNOWN),
         (
@@ -787,8 +805,8 @@ def test_process_of_the_stop_unit_is_not_assumed_to_be_the_node() -> None:
     ("start", "output", "may_repeat"),
     [
         ("systemctl restart kafka", query_output(RUNNING_UNIT, KAFKA_JVM), True),
-        ("docker restart kafka", query_output(sees=False), False),
-        ("docker start kafka", query_output(sees=False), True),
+        ("docker restart kafka", query_output(sees_all_processes=False), False),
+        ("docker start kafka", query_output(sees_all_processes=False), True),
     ],
 )
 def test_restart_command_is_repeated_only_if_the_process_is_visible(

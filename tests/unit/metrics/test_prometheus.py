@@ -24,7 +24,7 @@ def scrape_without(name: str, text: str = HEALTHY_SCRAPE) -> str:
 def read_metrics(
     text: str = HEALTHY_SCRAPE, asked: NodeMBeans = OF_CONTROLLING_BROKER, first_responses: Any = ()
 ) -> MetricsReading:
-    return source_of(FakeExporter(text, first_responses), asked=asked).read()
+    return source_of(FakeExporter(text, first_responses), mbeans=asked).read()
 
 
 def test_metrics_are_found_with_any_exporter_rules() -> None:
@@ -169,7 +169,7 @@ def test_scrape_is_stale_while_the_timeout_counter_rises() -> None:
     assert source.read().metrics == EXPECTED_METRICS
     assert len(exporter.requests) == 3
 
-    exporter.before = [scrape_with_timeouts(6), scrape_with_timeouts(7)]
+    exporter.first_responses = [scrape_with_timeouts(6), scrape_with_timeouts(7)]
     assert source.read().metrics is None
 
 
@@ -200,7 +200,7 @@ def test_scrapes_after_the_first_are_filtered_until_the_rules_change() -> None:
 
 def test_scrape_filter_is_not_learned_from_a_starting_broker() -> None:
     exporter = FakeExporter()
-    source = source_of(exporter, asked=OF_KRAFT)
+    source = source_of(exporter, mbeans=OF_KRAFT)
     assert source.read().recovery is None
 
     exporter.text = f"""{HEALTHY_SCRAPE.replace("brokerstate 3", "brokerstate 1")}
@@ -267,7 +267,7 @@ def test_a_reader_holds_only_a_small_piece_of_a_large_scrape() -> None:
     """Hundreds of brokers are scraped at the same time."""
     read_metrics()  # fills the caches of the libraries
     scrape = LargeScrape()
-    source = source_of(FakeExporter(before=[Reply(scrape)]))
+    source = source_of(FakeExporter(first_responses=[Reply(scrape)]))
     tracemalloc.start()
     try:
         reading = source.read()

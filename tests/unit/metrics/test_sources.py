@@ -39,7 +39,7 @@ def read_metrics(
     if source == "prometheus":
         lines = [f"{METRIC_NAMES[name][1]} {value}" for name, value in values.items()]
         exporter = prometheus.FakeExporter("\n".join(lines), [reply] * 2 if reply else ())
-        return prometheus.source_of(exporter, asked=node_mbeans).read()
+        return prometheus.source_of(exporter, mbeans=node_mbeans).read()
     mbeans = {METRIC_NAMES[name][0]: values.get(name, MISSING) for name in METRIC_NAMES}
     if source == "jolokia":
         return jolokia.source_of(jolokia.FakeJolokia(mbeans, reply=reply), node_mbeans).read()

@@ -6,7 +6,7 @@ import pytest
 
 from kafka_rolling_restart.model.verdict import Health
 from kafka_rolling_restart.output.notify import run_check_command
-from tests.support.fakes.watch import ANSWERS, FakeMetricsSource, make_watch
+from tests.support.fakes.watch import HEALTHY_READING, FakeMetricsSource, make_watch
 
 
 @pytest.mark.parametrize("command", ["true", "echo all is well"])
@@ -33,7 +33,7 @@ def test_last_output_line_of_a_failed_command_is_the_reason(
 
 def test_check_command_is_a_reason_only_while_it_fails() -> None:
     command_results = ["lag", ""]  # the command fails once, and then succeeds
-    watch = make_watch(FakeMetricsSource(ANSWERS), condition=lambda: command_results.pop(0))
+    watch = make_watch(FakeMetricsSource(HEALTHY_READING), condition=lambda: command_results.pop(0))
     first_verdict = watch.check()
     second_verdict = watch.check()
 

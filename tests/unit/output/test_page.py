@@ -24,13 +24,13 @@ NODE = Broker(1, "kafka1")
 def test_html_report_is_well_formed_without_scripts_or_external_links() -> None:
     for name in SAMPLE_RUNS.keys() - {"large"}:
         page = SAMPLE_RUNS[name]().page
-        assert read(page).seen, name
+        assert read(page).elements, name
         assert "url(" not in page, name
         assert "@import" not in page, name
         assert all(character.isprintable() or character == "\n" for character in page), name
         is_running = "Written at" in page and "reloads itself" in page
         refresh_tag = ("meta", {"http-equiv": "refresh", "content": "5"})
-        assert (refresh_tag in read(page).seen) is is_running, name
+        assert (refresh_tag in read(page).elements) is is_running, name
         assert ("refresh" in page) is is_running, name
 
 
@@ -98,9 +98,9 @@ def test_html_report_shows_the_plan_versions_and_resume_command() -> None:
 
 def test_html_report_lists_every_kafka_version_and_formats_commands_as_code() -> None:
     run = ScriptedRun(brokers=1)
-    run.wait(behind=0)
+    run.wait(under_replicated=0)
     run.release = "4.1"  # a roll may be an upgrade
-    run.wait(behind=0)
+    run.wait(under_replicated=0)
     run.say("stop with `service <x> stop`, an odd ` stays")
     run.say("stop with `service <x> stop` first")
 

@@ -394,7 +394,7 @@ def test_missing_acl_is_reported_with_the_command_that_adds_it(cluster: LockClus
 def test_session_timeout_adapts_to_the_coordinators_minimum(cluster: LockCluster) -> None:
     lock = cluster.acquire("ann")
     # The coordinator raises group.min.session.timeout.ms.
-    cluster.groups.shortest_s = 45.0
+    cluster.groups.min_session_s = 45.0
     assert cluster.lock("ann").problem() is None
 
     lock.show([Broker(1, "b1")])
@@ -402,7 +402,7 @@ def test_session_timeout_adapts_to_the_coordinators_minimum(cluster: LockCluster
 
     lock.release()
     # This minimum is higher than any session timeout that the tool tries.
-    cluster.groups.shortest_s = 3600.0
+    cluster.groups.min_session_s = 3600.0
     problem = cluster.lock("ann").problem()
     assert problem is not None
     assert problem.code == "lock-session-refused"

@@ -416,7 +416,7 @@ def test_group_lock_and_recovery_marker_work_over_the_kafka_protocol(node: FakeK
     for marker, expected_retention_ms in (("", 1), ("2 is down", -1)):
         lock.write_marker(marker)
         assert groups.text == marker
-        assert groups.kept_ms == expected_retention_ms
+        assert groups.retention_ms == expected_retention_ms
 
     lock.release()
     assert groups.members == {}

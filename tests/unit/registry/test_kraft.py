@@ -173,7 +173,7 @@ def test_unreachable_and_zookeeper_clusters_raise_distinct_errors(kafka: FakeClu
     assert raised.value.advice
 
     kafka.set_state(behaviour="")
-    kafka.migrate(1, 2, 3)  # all brokers are in ZooKeeper mode
+    kafka.keep_in_zookeeper_mode(1, 2, 3)  # all brokers are in ZooKeeper mode
     # A controller id that never changes shows that no migration is in progress.
     kafka.set_state(next_controller_ids=[])
     with pytest.raises(Refused, match="uses ZooKeeper.*--zookeeper") as raised:
@@ -196,7 +196,9 @@ def test_servers_of_several_clusters_are_refused(kafka: FakeCluster) -> None:
 
 
 def test_redpanda_is_not_mistaken_for_a_zookeeper_cluster(kafka: FakeCluster) -> None:
-    kafka.migrate(1, 2, 3)  # like Redpanda, brokers in ZooKeeper mode lack DescribeQuorum
+    kafka.keep_in_zookeeper_mode(
+        1, 2, 3
+    )  # like Redpanda, brokers in ZooKeeper mode lack DescribeQuorum
     kafka.set_state(cluster_id="redpanda.9f2c")
 
     with pytest.raises(Refused, match="is Redpanda") as raised:
@@ -631,7 +633,7 @@ RUN_SETTINGS = RunSettings(stop_command="stop", start_command="start")
 def test_before_kafka_4_a_fenced_combined_node_may_be_a_controller_and_is_not_restarted(
     combined_cluster: FakeCluster,
 ) -> None:
-    combined_cluster.migrate()  # Kafka 3.9, with all brokers in KRaft mode
+    combined_cluster.keep_in_zookeeper_mode()  # Kafka 3.9, with all brokers in KRaft mode
     combined_cluster.remove_brokers(3)
     registry = connect_registry(combined_cluster)
     nodes = registry.brokers()
@@ -654,7 +656,7 @@ def test_before_kafka_4_voters_of_unknown_role_are_watched_but_not_restarted(
     # Kafka 4 lists fenced brokers, so the extra voters must be dedicated controllers.
     assert connect_registry(combined_cluster).warnings() == []
 
-    combined_cluster.migrate()  # Kafka 3.9, with all brokers in KRaft mode
+    combined_cluster.keep_in_zookeeper_mode()  # Kafka 3.9, with all brokers in KRaft mode
     registry = connect_registry(combined_cluster)
     nodes = registry.brokers()
     roles = [nodes[node_id].role for node_id in (1, 2, 3, 101, 102)]
@@ -684,7 +686,7 @@ def test_fenced_broker_stays_fenced_if_a_3_9_source_cannot_report_it(kafka: Fake
 
 def connect_during_migration(kafka: FakeCluster, on_zookeeper: Sequence[int]) -> Kraft:
     """Connect to Kafka 3.9, with these brokers in ZooKeeper mode and the rest in KRaft mode."""
-    kafka.migrate(*on_zookeeper)
+    kafka.keep_in_zookeeper_mode(*on_zookeeper)
     return connect_registry(kafka)
 
 
@@ -717,7 +719,7 @@ def test_membership_comes_from_brokers_until_one_is_in_kraft_mode(
     assert "connect with --zookeeper" in registry.state().unknown
 
     with FakeCluster(count=1) as single_broker_cluster:
-        single_broker_cluster.migrate(1)
+        single_broker_cluster.keep_in_zookeeper_mode(1)
         # A single broker always reports itself as the controller, with or without a migration.
         single_broker_cluster.set_state(next_controller_ids=[])
         warning = only_warning_text(
@@ -730,7 +732,7 @@ def test_membership_comes_from_brokers_until_one_is_in_kraft_mode(
 def test_unresponsive_broker_is_not_assumed_to_be_in_zookeeper_mode(
     kafka: FakeCluster,
 ) -> None:
-    kafka.migrate(1, 2)  # only broker 3 is in KRaft mode
+    kafka.keep_in_zookeeper_mode(1, 2)  # only broker 3 is in KRaft mode
     warning = only_warning_text(connect_registry(kafka), code="migration-in-progress")
     assert warning.endswith("still in ZooKeeper mode: broker 1 (127.0.0.1), 2 (127.0.0.2)")
     assert set(kafka.recipients_of("DescribeQuorum")) == {3}
@@ -745,13 +747,13 @@ def test_unresponsive_broker_is_not_assumed_to_be_in_zookeeper_mode(
 
     # Broker 3 responds again, and is now in ZooKeeper mode too.
     del registry.client.ping
-    kafka.migrate(1, 2, 3)
+    kafka.keep_in_zookeeper_mode(1, 2, 3)
     assert presence_of(registry, 1) == [PRESENT]
     assert registry.quorum() is None
 
 
 def test_a_cluster_with_a_broker_in_kraft_mode_is_not_on_zookeeper(kafka: FakeCluster) -> None:
-    kafka.migrate(1, 2)  # only broker 3 is in KRaft mode
+    kafka.keep_in_zookeeper_mode(1, 2)  # only broker 3 is in KRaft mode
     # The controller id never changes, which would otherwise indicate ZooKeeper.
     kafka.set_state(next_controller_ids=[])
     assert connect_registry(kafka).controller() == 101
@@ -803,7 +805,7 @@ def test_quorum_is_used_once_the_first_broker_is_in_kraft_mode(
     assert registry.state().quorum is None
 
     # Broker 2 switches to KRaft mode.
-    kafka.migrate(1, 3)
+    kafka.keep_in_zookeeper_mode(1, 3)
     assert presence_of(registry, 2) == [PRESENT]
 
     kafka.request_hosts.clear()
@@ -874,7 +876,7 @@ def test_brokers_stay_members_throughout_a_rollback_to_zookeeper(
     assert registry.warnings() == []
 
     for rolled_back_ids in ([1], [1, 2], [1, 2, 3]):
-        kafka.migrate(*rolled_back_ids)
+        kafka.keep_in_zookeeper_mode(*rolled_back_ids)
         assert presence_of(registry, rolled_back_ids[-1]) == [PRESENT]
         assert registry.state(restarted=[rolled_back_ids[-1]]).unknown == ""
     assert registry.quorum() is None

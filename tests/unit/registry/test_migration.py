@@ -30,7 +30,7 @@ def test_migration_gets_a_warning_and_a_migrated_broker_is_not_down(
     assert [warning.code for warning in harness.registry.warnings()] == ["migration-in-progress"]
 
     # Only broker 3 stays in ZooKeeper mode.
-    harness.kafka.migrate(3)
+    harness.kafka.keep_in_zookeeper_mode(3)
     del harness.ensemble.nodes["/brokers/ids/1"]
     assert harness.registry.observe([1])[1].is_present
 

@@ -21,12 +21,12 @@ UNSUPPORTED = -1  # as an API version, it makes the fake node omit that API
 class AllowEveryoneSession(Session):
     """A broker with ``allow.everyone.if.no.acl.found``, as seen by a user who has no ACLs."""
 
-    def _of_others(self, name: str) -> str:
+    def _missing_topic_error(self, name: str) -> str:
         has_acl = any(
             name.startswith(pattern) if pattern_type == PREFIXED else name == pattern
             for pattern, pattern_type in self._state.acls.items()
         )
-        return DENIED if has_acl else super()._of_others(name)
+        return DENIED if has_acl else super()._missing_topic_error(name)
 
 
 @pytest.fixture

@@ -33,7 +33,7 @@ from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.zookeeper import LOGIN_S, ZooKeeper, host_of
 from kafka_rolling_restart.settings.access import KafkaAccess, ZooKeeperAccess
 from tests.simulation.clock import WorldClock
-from tests.simulation.zookeeper import ANSWER_S, Ensemble, SimulatedConnection
+from tests.simulation.zookeeper import RESPONSE_TIME_S, Ensemble, SimulatedConnection
 from tests.support.fakes.sockets import listening
 from tests.support.fakes.zookeeper import ZooKeeperHarness
 
@@ -224,7 +224,7 @@ def test_lock_conflict_is_described_whenever_the_holder_exits() -> None:
         world = make_zookeeper_world()
         world.ensemble.let_another_run_lock()
         holder_znode = f"{LOCK}/{world.ensemble.children(LOCK)[0]}"
-        exits_after_s = (response_count + 0.5) * ANSWER_S
+        exits_after_s = (response_count + 0.5) * RESPONSE_TIME_S
         world.clock.call_later(exits_after_s, partial(world.ensemble.delete, holder_znode))
         try:
             Lock(SimulatedConnection(world), holder={}).take()

@@ -106,7 +106,7 @@ def test_kraft_controller_request_uses_the_timeout_of_the_check(harness: ZooKeep
 def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(harness: ZooKeeperHarness) -> None:
     harness.registry._is_migrating = True
     # Only broker 3 stays in ZooKeeper mode.
-    harness.kafka.migrate(3)
+    harness.kafka.keep_in_zookeeper_mode(3)
     harness.silence(2)
     is_present = {
         broker_id: harness.registry._observation(broker_id, node=None).is_present

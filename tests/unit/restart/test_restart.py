@@ -390,7 +390,7 @@ FAILED_RESTARTS = [
     failure_case(
         "stop-had-no-effect",
         "shutdown cannot be detected",
-        BrokerBehaviour(stop=STOP_WITHOUT_EFFECT, names_threads=False),
+        BrokerBehaviour(stop=STOP_WITHOUT_EFFECT, is_shutdown_detectable=False),
         time_limit_s=340,
     ),
     failure_case(
@@ -824,7 +824,9 @@ def test_cached_metrics_of_the_old_process_do_not_delay_the_start(
 def test_older_process_is_not_mistaken_for_the_started_one(
     make_restart: MakeRestart, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Machine, "_say_unit", lambda *_: iter(()))  # The host has no systemd unit.
+    monkeypatch.setattr(
+        Machine, "_unit_lines", lambda *_: iter(())
+    )  # The host has no systemd unit.
     harness = make_restart(broker_with_starts(NO_EFFECT))
     harness.machine.has_foreign_node = harness.machine.shows_foreign_node = True
 
@@ -1001,13 +1003,13 @@ def test_stop_may_take_effect_after_its_command_has_exited(make_restart: MakeRes
 
 
 @ONLY_WITHOUT_METRICS
-@pytest.mark.parametrize("names_threads", [True, False])
+@pytest.mark.parametrize("is_shutdown_detectable", [True, False])
 def test_broker_that_may_still_stop_is_not_reported_as_up(
-    make_restart: MakeRestart, names_threads: bool
+    make_restart: MakeRestart, is_shutdown_detectable: bool
 ) -> None:
     never_finishes_shutdown = BrokerBehaviour(
         unregisters_after_s=FOREVER,
-        names_threads=names_threads,
+        is_shutdown_detectable=is_shutdown_detectable,
         stop=CommandBehaviour(stops_nodes=ALL_NODES),
     )
     harness = make_restart(never_finishes_shutdown, brokers_on_host=2)
@@ -1242,7 +1244,7 @@ def test_broker_with_a_misidentified_process_is_started_and_seen_back(
 
 @ONLY_WITHOUT_METRICS
 @pytest.mark.parametrize(
-    ("names_threads", "stop_delay_s", "brokers_on_host", "expected_starts"),
+    ("is_shutdown_detectable", "stop_delay_s", "brokers_on_host", "expected_starts"),
     [
         pytest.param(True, 48.0, 2, 2, id="not shutting down, so it may be the neighbour's"),
         pytest.param(True, 0.0, 2, 1, id="visibly shutting down"),
@@ -1252,7 +1254,7 @@ def test_broker_with_a_misidentified_process_is_started_and_seen_back(
 )
 def test_hanging_process_is_waited_for_if_it_belongs_to_the_broker(
     make_restart: MakeRestart,
-    names_threads: bool,
+    is_shutdown_detectable: bool,
     stop_delay_s: float,
     brokers_on_host: int,
     expected_starts: int,
@@ -1260,7 +1262,7 @@ def test_hanging_process_is_waited_for_if_it_belongs_to_the_broker(
     """The broker leaves the cluster at once, but only gets SIGTERM after ``stop_delay_s``."""
     hanging_broker = BrokerBehaviour(
         exits_after_s=50.0 - stop_delay_s,
-        names_threads=names_threads,
+        is_shutdown_detectable=is_shutdown_detectable,
         stop=CommandBehaviour(effect_after_s=stop_delay_s),
     )
     harness = make_restart(

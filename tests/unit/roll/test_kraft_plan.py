@@ -144,7 +144,7 @@ class HiddenProcessWorld(CliWorld):
             query_output(unit_lines("inactive", "dead", 0)), "has no processes", id="inactive unit"
         ),
         pytest.param(
-            query_output(sees=False),
+            query_output(sees_all_processes=False),
             "processes (hidepid). Log in as a user who can see them",
             id="hidepid",
         ),

@@ -15,8 +15,7 @@ from kafka_rolling_restart.roll.leaders import (
 from kafka_rolling_restart.roll.preflight import check_leader_election
 from tests.simulation.clock import WorldClock
 from tests.simulation.schedule import KRAFT, Fault, FaultKind
-from tests.support.worlds.elections import Elections
-from tests.support.worlds.elections import run as run_with_elections
+from tests.support.worlds.elections import Elections, run_with_elections
 from tests.support.worlds.schedules import HEALTHY_BROKER
 from tests.support.worlds.single_restart import SingleRestartWorld, raising
 
@@ -70,7 +69,7 @@ def test_restarted_broker_regains_leadership_before_the_streak_ends() -> None:
     # The first election finds two partitions to move, and the second finds none.
     world = run_with_elections([PARTITION_0, PARTITION_1], [])
 
-    assert world.elect_leaders.asked == [[1], [1]]
+    assert world.elect_leaders.requests == [[1], [1]]
     assert world.roll.progress.records[0].leads_again == 2
 
     first_line, second_line = [
@@ -88,7 +87,7 @@ def test_no_election_for_a_controller_or_an_externally_restarted_broker() -> Non
     ):
         world.elect_leaders = Elections([])
         assert world.run().exit_code == 0
-        assert world.elect_leaders.asked == []
+        assert world.elect_leaders.requests == []
 
 
 def test_failed_election_does_not_abort_the_roll() -> None:
@@ -171,11 +170,11 @@ def test_broker_that_keeps_losing_its_leadership_ends_the_run() -> None:
 
     def fails_after_each_election() -> str:
         nonlocal requests_at_last_check
-        had_election = len(elections.asked) > requests_at_last_check
-        requests_at_last_check = len(elections.asked)
+        had_election = len(elections.requests) > requests_at_last_check
+        requests_at_last_check = len(elections.requests)
         return "no" if had_election else ""
 
     world.check_command_error = fails_after_each_election  # type: ignore[method-assign]
 
     assert "lost partition leadership 3 times" in world.run_expecting(exit_code=4)
-    assert len(elections.asked) == 8
+    assert len(elections.requests) == 8

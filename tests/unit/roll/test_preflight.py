@@ -23,7 +23,7 @@ from kafka_rolling_restart.roll.roll import Roll
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import Operator, Schedule, TaskBehaviour
 from tests.support.fakes.common import HEALTHY_METRICS
-from tests.support.fakes.watch import NO_PROXY, FakeMetricsSource
+from tests.support.fakes.watch import PROXY_REFUSED, FakeMetricsSource
 from tests.support.worlds.schedules import HEALTHY_BROKER
 from tests.support.worlds.single_restart import SingleRestartWorld, Task, raising, silence_metrics
 
@@ -134,9 +134,9 @@ CACHED_READING = MetricsReading(
 @pytest.mark.parametrize(
     ("readings", "expected_text"),
     [
-        ({4: NO_PROXY}, "controller 4 (n4): Connection refused. The quorum shows"),
+        ({4: PROXY_REFUSED}, "controller 4 (n4): Connection refused. The quorum shows"),
         (
-            {4: CACHED_READING, 5: NO_PROXY},
+            {4: CACHED_READING, 5: PROXY_REFUSED},
             "controller 4 (n4) and 1 more controller: they are kept for",
         ),
     ],

@@ -6,7 +6,7 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.roll.wait import renew_health
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind
-from tests.support.worlds.elections import run as run_with_elections
+from tests.support.worlds.elections import run_with_elections
 from tests.support.worlds.schedules import HEALTHY_BROKER
 from tests.support.worlds.single_restart import SingleRestartWorld
 

@@ -521,7 +521,7 @@ def test_node_of_another_cluster_is_not_mistaken_for_the_stopped_broker(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The host has no systemd unit, so only the metrics identify the broker's process."""
-    monkeypatch.setattr(Machine, "_say_unit", lambda *_: iter(()))
+    monkeypatch.setattr(Machine, "_unit_lines", lambda *_: iter(()))
     world = SingleRestartWorld()
     completed_tasks = list[int]()
     world.machine.has_foreign_node = world.machine.shows_foreign_node = True

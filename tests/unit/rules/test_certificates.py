@@ -166,7 +166,7 @@ def test_certificates_that_can_no_longer_be_read_are_reported(ca: CertificateAut
 
 
 def test_an_expired_issuer_is_a_warning(ca: CertificateAuthority, tmp_path: Path) -> None:
-    issuer = CertificateAuthority(tmp_path, "issuer", above=ca, days=-1)
+    issuer = CertificateAuthority(tmp_path, "issuer", parent=ca, days=-1)
     assert verdict_codes(
         node_with_certificate(issue_chain(issuer) + chain_of(issuer.file))
     ) == Codes(warnings=[AT_RISK])
