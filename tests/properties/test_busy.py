@@ -29,7 +29,9 @@ each_cluster_kind = pytest.mark.parametrize("cluster_kind", WORLDS)
 def test_a_roll_finishes_without_a_warning(cluster_kind, condition):
     load = replace(condition.load, big_brokers=1)
 
-    world, result = roll(cluster_kind, 6, load, isr_grace_s=condition.isr_grace, plan_size=2)
+    world, result = roll(
+        cluster_kind, brokers=6, load=load, isr_grace_s=condition.isr_grace, plan_size=2
+    )
 
     assert result.exit_code == 0
     warnings = world.console.errors
@@ -40,14 +42,17 @@ def test_a_roll_finishes_without_a_warning(cluster_kind, condition):
 
 @each_cluster_kind
 def test_a_reassignment_that_ends_between_two_requests_breaks_no_streak(cluster_kind):
-    world, _ = roll(cluster_kind, 6, MOVES, plan_size=2)
+    world, _ = roll(cluster_kind, brokers=6, load=MOVES, plan_size=2)
     # The reassigned topics are named move0, move1 and so on. No failed check may list one of them.
     assert not re.search(r"[( ]move\d+: ", world.output)
 
 
 def test_large_metadata_on_a_slow_link_does_not_abort_the_run():
     world, result = roll(
-        "KRaft", 6, replace(MOVES, round_trip_s=0.35, metadata_decoding_s=7.0), plan_size=1
+        "KRaft",
+        brokers=6,
+        load=replace(MOVES, round_trip_s=0.35, metadata_decoding_s=7.0),
+        plan_size=1,
     )
     assert result.exit_code == 0, world.output
 
@@ -56,7 +61,7 @@ def test_large_metadata_on_a_slow_link_does_not_abort_the_run():
 def test_first_stop_waits_for_a_catch_up_and_reports_its_progress(cluster_kind):
     load = BackgroundLoad(catch_up_s=900.0, behind_at_first=True, big_brokers=1)
 
-    world, result = roll(cluster_kind, 6, load, plan_size=1)
+    world, result = roll(cluster_kind, brokers=6, load=load, plan_size=1)
 
     assert result.exit_code == 0
     assert world.stops[0].at - world.created > 900
@@ -130,7 +135,7 @@ def test_long_catch_up_hits_the_time_limit_if_the_lag_cannot_be_read():
 
 @each_cluster_kind
 def test_flapping_partition_aborts_the_run_and_suggests_isr_grace(cluster_kind):
-    world, result = roll(cluster_kind, 6, FLAPPING, unhealthy_time_limit_s=120.0)
+    world, result = roll(cluster_kind, brokers=6, load=FLAPPING, unhealthy_time_limit_s=120.0)
 
     assert result.exit_code in (3, 4)
     (advice,) = [line for line in world.console.errors if "[isr-blips]" in line]
@@ -142,7 +147,7 @@ def test_flapping_partition_aborts_the_run_and_suggests_isr_grace(cluster_kind):
 @each_cluster_kind
 @pytest.mark.parametrize("option", [{"isr_grace_s": 60.0}, {"accepted_topics": ("hot",)}], ids=str)
 def test_all_brokers_of_a_flapping_partition_are_restarted(cluster_kind, option):
-    world, result = roll(cluster_kind, 3, FLAPPING, **option)
+    world, result = roll(cluster_kind, brokers=3, load=FLAPPING, **option)
 
     assert result.exit_code == 0
     assert world.output.count("[out-of-sync-accepted]") <= 1
@@ -150,7 +155,7 @@ def test_all_brokers_of_a_flapping_partition_are_restarted(cluster_kind, option)
 
 @each_cluster_kind
 def test_stops_that_rely_on_a_flapping_replica_get_one_warning(cluster_kind):
-    world, result = roll(cluster_kind, 3, FLAPPING, isr_grace_s=60.0)
+    world, result = roll(cluster_kind, brokers=3, load=FLAPPING, isr_grace_s=60.0)
 
     assert result.exit_code == 0
     assert world.output.count("[isr-blips]") == 1
@@ -219,7 +224,9 @@ def test_isr_grace_covers_only_a_brief_and_harmless_dropout(
         for index in lagging_indexes
     )
 
-    world, result = roll("KRaft", 4, BackgroundLoad(), isr_grace_s=30.0, faults=faults, plan_size=1)
+    world, result = roll(
+        "KRaft", brokers=4, load=BackgroundLoad(), isr_grace_s=30.0, faults=faults, plan_size=1
+    )
 
     assert result.exit_code == 0
     # The cluster recovers once from the restart, and again if the dropout made it unhealthy.
@@ -228,11 +235,13 @@ def test_isr_grace_covers_only_a_brief_and_harmless_dropout(
 
 
 def test_a_stop_waits_for_a_blip_on_its_partitions_without_a_new_streak():
-    baseline, _ = roll("KRaft", 4, BackgroundLoad(), plan_size=1)
+    baseline, _ = roll("KRaft", brokers=4, load=BackgroundLoad(), plan_size=1)
     stop_due_s = baseline.stops[0].at - baseline.began
     blip = Fault(FaultKind.OUT_OF_SYNC, node_index=1, delay_s=stop_due_s - 5.0, duration_s=20.0)
 
-    world, _ = roll("KRaft", 4, BackgroundLoad(), isr_grace_s=60.0, faults=(blip,), plan_size=1)
+    world, _ = roll(
+        "KRaft", brokers=4, load=BackgroundLoad(), isr_grace_s=60.0, faults=(blip,), plan_size=1
+    )
 
     # The blip ends 15 s after the stop was due. A new streak would take about two minutes.
     stop_delay_s = world.stops[0].at - world.began - stop_due_s
@@ -273,7 +282,7 @@ def test_one_long_gc_pause_is_tolerated_but_two_reset_the_streak(
         for pause_at in pause_times_s
     )
 
-    world, result = roll(cluster_kind, 4, BackgroundLoad(), faults=faults, plan_size=1)
+    world, result = roll(cluster_kind, brokers=4, load=BackgroundLoad(), faults=faults, plan_size=1)
 
     assert result.exit_code == 0
     # An uninterrupted streak of healthy checks takes less than 125 s.
