@@ -143,6 +143,10 @@ def test_lockout_holds_within_a_minute_of_the_election(producers):
 
 
 def test_streak_waits_until_a_slower_topic_has_missed_500_records():
+    """Broker 1 leads one partition of "small". At 3 records a second, it misses 500 after 167 s.
+
+    `restart` returns 115 s after the election. An undecided stall extends the health checks.
+    """
     harness = ClientWatchHarness([Keyed("small", rate=3), *unaffected_producers("clicks")])
     harness.restart(broker_id=1, locks_out_clients=True)
     assert harness.watch.undecided_stalls
@@ -153,6 +157,7 @@ def test_streak_waits_until_a_slower_topic_has_missed_500_records():
 
 
 def test_hold_outlasts_a_full_producer_buffer_and_an_abort_marker():
+    """An abort marker advances the end offset, although no client has reached the broker."""
     # The producer stops writing to all partitions once its buffer is full.
     producer = Keyed("orders", runs=active_until(ELECTED_AT + 40))
     harness = ClientWatchHarness([producer, *unaffected_producers("clicks", "logs")])
@@ -176,6 +181,7 @@ def test_hold_ends_when_the_clients_come_back():
 
 
 def test_hold_does_not_end_when_leadership_moves_away():
+    """Writes resume on other leaders, which does not show that clients can reach broker 1."""
     harness = ClientWatchHarness([Keyed("orders")])
     harness.restart(broker_id=1, locks_out_clients=True)
     harness.cluster.not_leading = {1}
@@ -195,7 +201,7 @@ def test_consumer_lockout_holds_until_the_groups_commit_again(every_s):
     assert harness.watch.renew_baseline().groups == 2
 
     harness.restart(broker_id=1, locks_out_clients=True, wait_s=110)
-    assert harness.watch.undecided_stalls  # these keep the streak of health checks going
+    assert harness.watch.undecided_stalls  # too early for a hold, so health checks continue
 
     harness.check_until(time_s=400)
     assert harness.holds == [(("billing", "shipping"), 1)]
@@ -299,13 +305,14 @@ def test_many_slow_producers_without_keys_do_not_hold_the_roll(seed):
 
 
 def test_the_baseline_follows_the_traffic_through_the_roll():
+    """During the wait after broker 1's restart, "clicks" ends and "orders" becomes steady."""
     finishing_job = Keyed("clicks", runs=active_until(time_s=200))
     harness = ClientWatchHarness(
         [finishing_job, Keyed("orders", runs=lambda now: now > 120), *unaffected_producers("logs")]
     )
     harness.restart(broker_id=1)
     assert harness.alerts == set()
-    assert harness.watch.renew_baseline().topics == 2
+    assert harness.watch.renew_baseline().topics == 2  # "orders" and "logs"
 
     harness.restart(broker_id=2, locks_out_clients=True)
     assert harness.holds == [(("orders",), 2)]
@@ -313,7 +320,7 @@ def test_the_baseline_follows_the_traffic_through_the_roll():
 
 def test_offsets_that_cannot_be_read_are_not_treated_as_stopped():
     harness = ClientWatchHarness([Keyed("orders")], [Group(name, "orders") for name in "abc"])
-    harness.cluster.unreadable = {1}
+    harness.cluster.unreadable = {1}  # broker 1 does not respond to offset requests
     harness.restart(broker_id=1)
 
     assert harness.alerts == set()
@@ -333,7 +340,7 @@ def test_ignored_and_internal_names_are_not_watched():
     harness = ClientWatchHarness(
         producers, [Group("batch-reader", "logs")], topics, ignored=["batch-*"]
     )
-    assert harness.baseline.topics == 1
+    assert harness.baseline.topics == 1  # only "logs", whose producer cannot be locked out
     assert harness.baseline.groups == 0
 
     harness.restart(broker_id=1, locks_out_clients=True)
@@ -376,6 +383,7 @@ def test_a_lockout_is_found_in_a_sample_of_a_large_cluster():
 
 
 def test_a_sample_is_bounded_and_keeps_a_brokers_partitions_as_the_focus_moves():
+    """The focus lists the brokers whose traffic matters now. Broker 6 is in it both times."""
     # 1,000 topics of 100 partitions each are spread evenly over 1,000 brokers.
     leaders = {
         f"topic{topic}": [
@@ -399,6 +407,7 @@ def test_a_sample_is_bounded_and_keeps_a_brokers_partitions_as_the_focus_moves()
 
 
 def test_an_abort_marker_on_a_slow_topic_does_not_prove_that_clients_are_back():
+    """The topic must remain a weak stall, which causes a warning but does not hold the roll."""
     harness = ClientWatchHarness([Keyed("orders", rate=1), *unaffected_producers("logs")])
     harness.restart(broker_id=1, locks_out_clients=True, wait_s=20)
     write_abort_markers_on_broker_1(harness)
@@ -452,6 +461,10 @@ def test_a_broker_that_lists_no_topics_yet_does_not_erase_the_baseline():
 
 
 def test_the_last_check_of_a_short_streak_reads_the_offsets_after_an_election():
+    """No read is due 1 s after the previous one, but ``is_last_chance`` forces it.
+
+    Only that read can find broker 1 leading without writes so far, which is an undecided stall.
+    """
     harness = ClientWatchHarness([Keyed("orders")])
     harness.restart_without_election(broker_ids=[1])
     harness.check_until(time_s=130)
@@ -464,6 +477,7 @@ def test_the_last_check_of_a_short_streak_reads_the_offsets_after_an_election():
 
 
 def test_a_large_batch_is_judged_by_the_brokers_whose_baseline_was_learned():
+    """A cluster of 70 brokers is only sampled. Broker 4 is in the sampled part of the batch."""
     topics = {f"topic{number}": 70 for number in range(50)}
     harness = ClientWatchHarness(
         [Keyed("topic7"), Keyed("topic30")], topics=topics, brokers=70, batch_size=20
@@ -478,6 +492,10 @@ def test_a_large_batch_is_judged_by_the_brokers_whose_baseline_was_learned():
 
 
 def test_a_job_with_two_of_many_topics_may_end_at_the_election():
+    """A hold needs a quarter of the broker's topics to go silent.
+
+    Two of 12 only cause a warning.
+    """
     topics = {f"topic{number}": 3 for number in range(12)}
     names = list(topics)
     finishing_producers = [Keyed(topic, runs=active_until(ELECTED_AT)) for topic in names[:2]]
@@ -506,5 +524,5 @@ def test_pattern_that_matches_nothing_is_reported_and_brackets_match_themselves(
     groups = [Group("app[eu]", "orders")]
     harness = ClientWatchHarness([Keyed("orders")], groups, ignored=["app[eu]", "log*", "batch-.*"])
 
-    assert harness.watch.unused_patterns == ["batch-.*"]
-    assert harness.baseline.groups == 0
+    assert harness.watch.unused_patterns == ["batch-.*"]  # "log*" matches the default topic "logs"
+    assert harness.baseline.groups == 0  # the only group, "app[eu]", is ignored

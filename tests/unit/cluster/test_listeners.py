@@ -43,6 +43,7 @@ class FakeBrokers:
 
 
 def test_broker_that_stops_responding_is_reported() -> None:
+    """Broker 1 is not reported, because only brokers 2 and 3 are checked."""
     brokers = FakeBrokers()
     assert brokers.listeners.unresponsive([2, 3]) == []
 
@@ -61,6 +62,7 @@ def test_health_check_reports_a_listener_that_stopped_responding() -> None:
     assert reason.text == expected_text
     assert reason.code == "not-serving"
     # Broker 1 is not pinged, because it has never responded and may be behind a firewall.
+    # Broker 2 is pinged a second time, in case it was only in a GC pause.
     assert brokers.pings[-2:] == [[2, 3], [2]]
 
 

@@ -37,6 +37,10 @@ def wait_times_out(under_replicated_counts):
     ids=["a smaller second backlog", "a setback", "stuck", "flapping", "keeps falling behind"],
 )
 def test_a_shrinking_backlog_extends_the_wait(under_replicated_counts, times_out):
+    """The counts are 30 s apart.
+
+    Without progress, the wait ends after 20 unhealthy checks (600 s).
+    """
     assert wait_times_out(under_replicated_counts) is times_out
 
 
@@ -51,6 +55,7 @@ def progress_per_check(*lags):
 
 
 def test_falling_lag_is_progress_but_fluctuating_lag_is_not():
+    """After the peak of 900, only a new low (800 and 700) is progress."""
     is_progress = progress_per_check(10, 900, 800, 850, 820, 700)
     assert is_progress == [False, False, True, False, False, True]
 
@@ -98,6 +103,10 @@ def test_bursts_without_net_progress_do_not_extend_the_wait_forever(growth):
 
 
 def test_with_a_short_time_limit_a_burst_is_recognised_sooner():
+    """A raised lag becomes the new baseline after a third of the limit (10 s) instead of 30 s.
+
+    The last check is 25 s after the low of 990, so it shows progress only with the short limit.
+    """
     catch_up = CatchUp(limit_s=30.0)
     lags = [1000, 990, *falling_lags(start=1500, steps=5)]
 
@@ -124,6 +133,7 @@ def test_with_a_short_time_limit_a_burst_is_recognised_sooner():
     ids=["in bytes", "in records", "capped by retention", "stuck", "too early", "turned around"],
 )
 def test_a_growing_lag_is_reported_with_its_growth_in_the_last_minute(lags, expected_growth):
+    """A minute spans six steps of 10 s, so 1,000 more records per step is a growth of 6,000."""
     catch_up = CatchUp()
     for step, lag in enumerate(lags):
         catch_up.note({REPLICA: lag}, now=10.0 * step)
@@ -131,6 +141,7 @@ def test_a_growing_lag_is_reported_with_its_growth_in_the_last_minute(lags, expe
 
 
 def test_stalled_replicas_are_not_reported_as_catching_up():
+    """The lag has not fallen for the last 70 s. Replicas are treated as stalled after 60 s."""
     catch_up = CatchUp()
     for now, records in ((0.0, 7000), (60.0, 6000), (130.0, 6000)):
         catch_up.note({REPLICA: Lag(records=records)}, now)
@@ -164,6 +175,7 @@ def test_a_replica_that_flaps_is_not_making_progress_forever():
 
 
 def test_without_sizes_the_lag_is_shown_in_records():
+    """The lag falls by 1,000 records a minute, so the remaining 6,000 take 6 minutes."""
     catch_up = CatchUp()
     for now, records in ((0.0, 7000), (60.0, 6000)):
         catch_up.note({REPLICA: Lag(records=records)}, now)
@@ -171,6 +183,7 @@ def test_without_sizes_the_lag_is_shown_in_records():
 
 
 def test_an_accepted_name_must_match_a_topic_or_a_partition():
+    """The topic eu-1 has two partitions, which are named eu-1-0 and eu-1-1."""
     replicas = Replicas(assigned=(1,), in_sync=(1,))
     placement = Placement(topics=(Topic("eu-1", partitions=(replicas, replicas)),))
     names = ["eu-1", "eu-1-1", "eu-1-2", "eu", "us-1"]

@@ -100,6 +100,7 @@ STOPPING = LostBrokers(stopping=(BROKER_1,))
 def test_final_check_classifies_a_broker_as_gone_present_or_unknown(
     members, reading, is_stopping, expected_losses
 ) -> None:
+    """``members`` lists the registered brokers. `UNSEEN` means that broker 1's state is unknown."""
     process = HostProcess(Presence.PRESENT, is_stopping=is_stopping)
     watch = make_watch(FakeMetricsSource(reading), FakeRegistry(members=members))
 
@@ -119,6 +120,10 @@ def test_final_check_classifies_a_broker_as_gone_present_or_unknown(
 def test_without_zookeeper_cached_metrics_do_not_prove_that_a_broker_is_up(
     read_at, uptime_ms, expected_losses
 ) -> None:
+    """The first reading has an uptime of 1 ms at time 0.
+
+    `UNSEEN` means that the state is unknown.
+    """
     source = FakeMetricsSource(HEALTHY_READING)
     watch = make_watch(source, FakeRegistry(members=None))
     watch.read_first()
@@ -160,8 +165,10 @@ def test_broker_whose_metrics_show_a_shutdown_is_reported_as_stopping() -> None:
     source = FakeMetricsSource(replace(HEALTHY_READING, metrics=pending_controlled_shutdown))
     watch = make_watch(source)
     watch.read_first()
-    assert watch.missing([BROKER_1], limit=5) == NONE_LOST  # this reading may be cached
+    # The uptime has not changed since the first reading, so the state may be cached and is ignored.
+    assert watch.missing([BROKER_1], limit=5) == NONE_LOST
 
+    # An uptime that has advanced with the clock proves that the reading is fresh.
     source.reading = replace(
         source.reading, asked_at=60.0, answered_at=60.0, jvm=Jvm(start_ms=1, uptime_ms=60_001)
     )
@@ -226,9 +233,8 @@ TIMEOUT_REASON = "timed out reading its metrics after 0.1 s (--metrics-timeout)"
 
 def test_reading_all_metrics_times_out_if_sources_hang(blocking_metrics: BlockingMetrics) -> None:
     sources = dict.fromkeys(range(1, 500), blocking_metrics)
-    sources[500] = FakeMetricsSource(
-        HEALTHY_READING
-    )  # never read, because all reader threads are blocked
+    # This healthy source times out too, because the others block all reader threads.
+    sources[500] = FakeMetricsSource(HEALTHY_READING)
     watch = ClusterWatch({}, FakeRegistry(), sources, Clock(), patience=0.1)
 
     readings = watch.metrics.read_all()
@@ -239,6 +245,7 @@ def test_reading_all_metrics_times_out_if_sources_hang(blocking_metrics: Blockin
 
 
 def test_number_of_parallel_readers_follows_the_open_file_limit() -> None:
+    """Each reader needs up to three open files, and there are at most 400 readers."""
     assert readers(files=256) == 85
     assert readers(files=1024) == 341
     assert readers(files=1_048_576) == 400
@@ -256,6 +263,7 @@ def test_registered_brokers_with_late_metrics_are_not_reported_as_lost(
 
 
 def test_metrics_are_read_per_broker_and_listeners_are_pinged_together() -> None:
+    """Broker 1 has an exporter. Broker 2 has no metrics, so it is pinged through `read_many`."""
     exporter_reading = replace(HEALTHY_READING, jvm=None, shows_process=False)
     sources = {
         1: FakeMetricsSource(exporter_reading),
@@ -290,7 +298,10 @@ def test_reading_of_one_broker_is_marked_late_after_the_timeout(
 
 
 def test_controllers_without_an_agent_are_reported_once_and_dropped() -> None:
-    """Polling a closed port reveals nothing, and an unresponsive port would delay every check."""
+    """Polling a closed port reveals nothing, and an unresponsive port would delay every check.
+
+    Controller 7 is unreachable and 9 serves cached values, so only 8 is kept.
+    """
     offline_reading = MetricsReading(
         asked_at=0, answered_at=0, metrics=Metrics(state=RUNNING, offline_partitions=4)
     )
@@ -324,6 +335,7 @@ def test_metrics_of_another_broker_are_not_attributed_to_a_down_broker() -> None
     )
     assert all(reading.metrics for reading in watch.read_first().values())
 
+    # Broker 1 is down, and its requests are routed to broker 2.
     sources[1].reading = sources[2].reading
     misrouted_reading = watch.metrics.source(BROKER_1).read()
     assert misrouted_reading.jvm is None
@@ -332,6 +344,7 @@ def test_metrics_of_another_broker_are_not_attributed_to_a_down_broker() -> None
     assert "reports the JVM of broker 2 (1@n2)" in misrouted_reading.reason
     assert "no metrics of broker 1" in watch.check().why
 
+    # Broker 1 comes back with a new JVM, whose metrics are accepted.
     new_jvm = replace(jvms[1], start_ms=2000)
     sources[1].reading = replace(HEALTHY_READING, jvm=new_jvm)
     watch.history.jvms.came_back(1, new_jvm)
@@ -339,6 +352,10 @@ def test_metrics_of_another_broker_are_not_attributed_to_a_down_broker() -> None
 
 
 def test_unnamed_jvms_with_the_same_start_time_are_not_treated_as_one() -> None:
+    """Both brokers report the same unnamed JVM.
+
+    A reading from the wrong JVM would lose its metrics.
+    """
     sources = {1: FakeMetricsSource(HEALTHY_READING), 2: FakeMetricsSource(HEALTHY_READING)}
     watch = ClusterWatch(
         {1: BROKER_1, 2: BROKER_2}, FakeRegistry(members=[1, 2]), sources, WorldClock()
@@ -349,6 +366,7 @@ def test_unnamed_jvms_with_the_same_start_time_are_not_treated_as_one() -> None:
 
 
 def test_broker_is_stuck_after_a_minute_without_a_partition_catching_up() -> None:
+    """Each row is a health check that finds broker 1 out of sync on ``count`` partitions."""
     under_replicated = tuple(
         Partition("orders", number=number, replicas=(1, 2), isr=(2,), leader=2)
         for number in range(2)
@@ -387,6 +405,7 @@ def test_broker_is_stuck_after_a_minute_without_a_partition_catching_up() -> Non
     ],
 )
 def test_stuck_timer_starts_when_the_broker_is_back(members_while_down, reading_while_down) -> None:
+    """Broker 1 never joins the ISR. It is treated as stuck once it has been up for 60 s."""
     under_replicated = (Partition("orders", number=0, replicas=(1, 2), isr=(2,), leader=2),)
     source = FakeMetricsSource(HEALTHY_READING)
     registry = FakeRegistry()
@@ -421,6 +440,10 @@ def test_stuck_timer_starts_when_the_broker_is_back(members_while_down, reading_
     ],
 )
 def test_accepted_out_of_sync_replicas_come_from_the_first_known_state(unknown_state) -> None:
+    """A restarted broker's lag is ignored only if the replica was out of sync from the start.
+
+    If the unknown state were taken as that start, broker 2's lag would look new.
+    """
     under_replicated = (Partition("orders", number=0, replicas=(1, 2), isr=(1,), leader=1),)
     known_state = ClusterState(
         asked_at=0, answered_at=0, sources=(1,), under_replicated=under_replicated
@@ -449,12 +472,12 @@ def test_an_accepted_partition_may_drop_out_later_but_a_restarted_broker_must_ca
     # The rows are consecutive health checks.
     for state, restarted, must_wait in (
         (healthy_state, (), False),
-        (lagging_state, (), False),
+        (lagging_state, (), False),  # the operator has accepted that "orders" lags
         (lagging_state, (2,), False),  # broker 2 was out of sync before the stop
         (healthy_state, (), False),
         (lagging_state, (2,), True),  # broker 2 was in sync before this stop
         (healthy_state, (2,), False),
-        (lagging_state, (2,), False),
+        (lagging_state, (2,), False),  # broker 2 caught up after its restart, and lags again
     ):
         filtered_state = out_of_sync.without_ignored(
             state, rule, next_ids=(), restarted=frozenset(restarted)
@@ -483,6 +506,7 @@ def test_waiting_for_reassignments_reports_an_unknown_state_once(state, expected
 
 
 def test_postponed_stop_does_not_block_the_restart_that_it_waits_for() -> None:
+    """Only broker 1 is in the ISR, so its stop is postponed until broker 2 catches up."""
     successful_ping = replace(FAILED_PING, metrics=Metrics(state=RUNNING))
     registry: Any = FakeRegistry(members=[1, 2])
     lagging_partition = Partition("orders", number=0, replicas=(1, 2), isr=(1,), leader=1)
@@ -551,7 +575,10 @@ def test_stop_requires_healthy_metrics_if_nothing_else_shows_the_partitions(
     ],
 )
 def test_stale_readings_are_repeated_before_a_stop(age_s, took_s, expected_reads) -> None:
-    """A reading is not repeated if it takes longer than its age, as the others would go stale."""
+    """A reading that is more than 5 s old is repeated, unless it took longer than its age.
+
+    While such a slow reading was repeated, the other readings would go stale.
+    """
     now = WorldClock().now()
     source = FakeMetricsSource(
         replace(HEALTHY_READING, asked_at=now - age_s - took_s, answered_at=now - age_s)
@@ -562,6 +589,10 @@ def test_stale_readings_are_repeated_before_a_stop(age_s, took_s, expected_reads
 
 
 def test_only_restarted_brokers_are_polled_between_health_checks() -> None:
+    """Broker 1 is not registered.
+
+    The sleep returns a verdict if a poll notices that, or else None.
+    """
     registry: Any = FakeRegistry(members=[])
     registry.state = lambda *_: ClusterState(asked_at=0, answered_at=0, sources=(2,))
     watch = make_watch(FakeMetricsSource(HEALTHY_READING), registry)
@@ -576,9 +607,10 @@ def test_only_restarted_brokers_are_polled_between_health_checks() -> None:
     verdict = watch.sleep_until_next_check(seconds=5, recovering=frozenset([1]))
     assert verdict is not None
     assert "broker 1 was" in verdict.why
-    assert watch._clock.now() - started_at == 2  # the first poll ends the sleep early
+    assert watch._clock.now() - started_at == 2  # the first poll, after 2 s, ends the sleep
 
-    registry.state = lambda *_: None  # ZooKeeper never fences a broker, so no poll is needed
+    # No cluster state means ZooKeeper, which never fences a broker and so needs no poll.
+    registry.state = lambda *_: None
     watch.check()
     assert watch.sleep_until_next_check(seconds=5, recovering=frozenset([1])) is None
 
@@ -603,8 +635,10 @@ def test_stop_does_not_rely_on_a_broker_that_came_back_and_died_again() -> None:
     watch = make_watch(FakeMetricsSource(HEALTHY_READING), registry, read_many=read_many)
     watch.check()
     assert reasons_not_to_stop(watch, [1]) == []
-    assert pinged_ids == [1, 3]  # broker 3 was down during the first check
+    # The health check did not know broker 3, so its first ping came from the check before the stop.
+    assert pinged_ids == [1, 3]
 
+    # After SESSION_S, a silent broker blocks a stop only if it has responded before, as 3 has.
     responding_ids = {1}
     watch._clock.sleep(SESSION_S)
     assert "broker 3" in reasons_not_to_stop(watch, [1])[0].text
@@ -624,7 +658,11 @@ HEALTHY_STATE = ClusterState(asked_at=0, answered_at=0, sources=(1,))
 def test_listener_that_responded_in_a_healthy_cluster_must_keep_responding(
     first_state, expected_codes
 ) -> None:
-    """This applies even if the broker's metrics look healthy."""
+    """This applies even if the broker's metrics look healthy.
+
+    The first check pings the listener only if ``first_state`` is healthy. Otherwise, the listener
+    has never responded, so its failure in the second check is ignored.
+    """
     registry: Any = FakeRegistry()
     source = FakeMetricsSource(HEALTHY_READING)
     listener = FakeMetricsSource(HEALTHY_READING)
@@ -718,7 +756,10 @@ def test_single_pause_before_a_stop_is_a_transient_reason(late_pings, is_transie
 
 
 def test_partitions_do_not_rely_on_a_broker_that_this_run_has_just_stopped() -> None:
-    """The cluster may still list the stopped broker in the ISR."""
+    """The cluster may still list the stopped broker in the ISR.
+
+    Brokers 1 and 2 share a partition, and ``away`` lists the brokers that this run has stopped.
+    """
     (reason,) = reasons_not_to_stop(LatePingCluster(WorldClock()).watch, [1], away=[2])
     assert "Waiting until broker 2 is in sync" in reason.text
 
@@ -759,6 +800,7 @@ def test_other_node_that_leaves_during_a_restart_is_detected(
 
 
 def test_new_topic_blocks_a_stop_if_availability_is_required() -> None:
+    """The topic's only replica is on broker 1, so stopping that broker takes it offline."""
     registry: Any = FakeRegistry()
     registry.placement = lambda *_: Placement(
         topics=(Topic("audit", partitions=(Replicas(assigned=(1,), in_sync=(1,)),), min_in_sync=1),)

@@ -78,6 +78,7 @@ def test_metrics_to_read_depend_on_the_node_role() -> None:
 
 
 def test_no_redirect_is_followed_and_no_proxy_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The outer server is the configured proxy. The inner server responds with a redirect."""
     with keep_alive_server(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1") as (
         other_port,
         other_requests,
@@ -94,7 +95,10 @@ def test_no_redirect_is_followed_and_no_proxy_is_used(monkeypatch: pytest.Monkey
 
 
 def test_connection_is_reused_and_replaced_when_the_server_drops_it() -> None:
-    """The server responds to three requests per connection, and disconnects on the fourth."""
+    """The server responds to three requests per connection, and disconnects on the fourth.
+
+    The body of every response is "3", so every metric has that value.
+    """
     connections: list[socket.socket] = []
 
     def serve(connection: socket.socket) -> None:
@@ -115,13 +119,14 @@ def test_connection_is_reused_and_replaced_when_the_server_drops_it() -> None:
 
 
 def test_failure_reason_contains_no_password() -> None:
+    """`WITH_PASSWORDS` authenticates as me:hunter2, and the server echoes that password."""
     with keep_alive_server(b"HTTP/1.1 500 hunter2\r\nContent-Length: 7\r\n\r\nhunter2") as (
         port,
         requests,
     ):
         reading = read_metrics(port, WITH_PASSWORDS)
     assert "hunter" not in f"{reading}"
-    assert b"Basic bWU6aHVudGVyMg==" in b"".join(requests)
+    assert b"Basic bWU6aHVudGVyMg==" in b"".join(requests)  # me:hunter2 in Base64
 
     unencodable_access = replace(
         ACCESS, login=Login("--jmxproxy-user", "me", Secret("hunter2\udcff"))
@@ -192,6 +197,7 @@ class EndlessBody(io.BytesIO):
 
 
 def test_requests_of_one_reading_share_one_timeout() -> None:
+    """`ACCESS` has a 30 s timeout. At 9 s per request, it expires during the fourth request."""
     clock = FakeClock()
     server = SlowServer(clock, Reply(1), delay_s=9)
     reading = JmxProxy("n1", ACCESS, clock, connect=server.connect).read()
@@ -239,7 +245,10 @@ def test_trickling_response_times_out(response: bytes) -> None:
 
 
 def test_response_too_large_to_parse_is_rejected() -> None:
-    """Parsing JSON blocks all threads, and takes 2 s for 12 MB."""
+    """Parsing JSON blocks all threads, and takes 2 s for 12 MB.
+
+    Each body exceeds `MAX_PARSED` (1048576 bytes): as JSON, as many series, or as one line.
+    """
     half_limit = MAX_PARSED // 2
     metric_name = b"kafka_server_kafkaserver_brokerstate"
     head = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"

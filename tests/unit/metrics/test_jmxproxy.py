@@ -32,6 +32,7 @@ def read_metrics(proxy: FakeJmxProxy, **changes: Any) -> MetricsReading:
 
 
 def test_metrics_are_read_after_clearing_the_proxy_cache() -> None:
+    """DELETE clears the cache. One GET then reads the JVM's details, and four read the metrics."""
     proxy = FakeJmxProxy()
     reading = read_metrics(proxy)
 
@@ -66,9 +67,10 @@ class BusyProxy(FakeJmxProxy):
 
 
 def test_request_is_retried_while_the_proxy_is_busy_connecting() -> None:
+    """`BusyProxy` rejects only the first read."""
     reading = read_metrics(BusyProxy())
     assert reading.metrics == HEALTHY_METRICS
-    assert reading.answered_at - reading.asked_at == 0.5
+    assert reading.answered_at - reading.asked_at == 0.5  # the pause before the retry
 
 
 def test_mbean_key_order_of_older_brokers_is_remembered() -> None:
@@ -109,6 +111,7 @@ def test_mbean_key_order_of_older_brokers_is_remembered() -> None:
 def test_rejected_cache_clear_sets_the_maximum_age_of_the_reading(
     delete_status, config, expected_max_age, expected_note
 ) -> None:
+    """If the proxy rejects DELETE (405), a reading may be as old as its cache_duration (in ms)."""
     reading = read_metrics(FakeJmxProxy({"config": config}, delete_status))
     assert reading.metrics == HEALTHY_METRICS
     assert reading.max_age == expected_max_age
@@ -152,6 +155,7 @@ def test_unavailable_value_is_reported_and_never_treated_as_zero(response, expec
     ],
 )
 def test_jvm_name_without_a_valid_pid_is_tolerated(name) -> None:
+    """A JVM's name normally has the form PID@HOST."""
     reading = read_metrics(FakeJmxProxy({NAME: name}))
 
     assert reading.jvm is not None
@@ -160,6 +164,7 @@ def test_jvm_name_without_a_valid_pid_is_tolerated(name) -> None:
 
 
 def test_credentials_go_with_every_request_in_utf_8() -> None:
+    """`JMX_LOGIN` (j&m, p=wé) is sent as a form. `LOGIN` (mé, pä:ss) is sent as a header."""
     proxy = FakeJmxProxy()
     assert read_metrics(proxy, jmx_login=JMX_LOGIN).metrics == HEALTHY_METRICS
     assert {(request.method, request.body) for request in proxy.requests} == {
@@ -233,6 +238,7 @@ def test_failure_includes_advice(response, logins, looks_down, expected_reason) 
 
 
 def test_shared_proxy_refusal_is_not_attributed_to_the_broker() -> None:
+    """The proxy runs on another host, so its closed port does not show that broker n1 is down."""
     proxy = FakeJmxProxy({f"n1:9999/{RUNTIME}": REFUSED})
     reading = read_metrics(proxy, prefix="jmxproxy/{host}:9999", host="proxy")
 

@@ -50,6 +50,7 @@ def test_one_request_reads_everything() -> None:
 
 
 def test_numbers_may_be_serialised_as_strings() -> None:
+    """The strings spell the numbers that the fake agent returns by default."""
     assert read_metrics({UPTIME: "60000", START: "1700000000000", URP: "6"}) == read_metrics()
 
 
@@ -84,17 +85,22 @@ ALLOWED_ORIGINS = ("http://n1:8778",)
 def test_access_policy_is_remembered_between_readings(
     policy, first_methods, second_methods
 ) -> None:
+    """The first reading finds out what the agent allows, and the second skips the failed attempts.
+
+    One POST reads all seven attributes, whereas GET needs a request for each.
+    """
     agent = FakeJolokia(**policy)
     source = source_of(agent)
     assert source.read().metrics == HEALTHY_METRICS
     assert source.read().metrics == HEALTHY_METRICS
     assert [request.method for request in agent.requests] == [*first_methods, *second_methods]
 
-    # A restart may change the policy.
+    # A restart may change the policy. This one allows only a POST without an origin.
     agent.forbids = ["GET"]
     agent.origins = ["null"]
     assert source.read().metrics == HEALTHY_METRICS
 
+    # The reading fails only if no method is allowed.
     agent.forbids = ["GET", "POST"]
     agent.origins = None
     assert "403: HTTP method" in source.read().reason
@@ -157,6 +163,7 @@ def test_starting_broker_reports_log_recovery_progress() -> None:
     clock.sleep(10)
     agent.values[REMAINING_LOGS] = recovery_gauges(50, "10")
     reading = source.read()
+    # 40 logs took 10 s, so the other 60 need 15 s.
     assert reading.recovery == LogRecovery(remaining=60, total=100, left_s=15)
     assert str(reading.recovery) == "40 of 100 logs recovered, about 15 s left"
     assert reading.metrics is None
@@ -166,6 +173,7 @@ def test_starting_broker_reports_log_recovery_progress() -> None:
     agent.values[START] += 15_000  # the JVM crashed, and a new one restarts the recovery
     assert source.read().recovery == LogRecovery(remaining=60, total=60)
 
+    # A running broker gets no second request for the recovery metrics.
     agent.values.update({STATE: RUNNING, URP: 0})
     earlier_requests = len(agent.requests)
     assert source.read().recovery is None
@@ -173,6 +181,7 @@ def test_starting_broker_reports_log_recovery_progress() -> None:
 
 
 def test_recovered_segments_are_counted_across_logs() -> None:
+    """Every drop in a thread's remaining segments adds to the total. A rise adds nothing."""
     agent = FakeJolokia({STATE: STARTING})
     source = source_of(agent)
     for remaining_logs, remaining_per_thread, expected_recovered in (
@@ -205,6 +214,7 @@ def test_recovered_segments_are_counted_across_logs() -> None:
     ],
 )
 def test_missing_recovery_metrics_do_not_fail_the_reading(value) -> None:
+    """Apart from the state, the expected metrics are the fake agent's defaults."""
     reading = read_metrics({STATE: STARTING, REMAINING_LOGS: value})
     assert reading.metrics == Metrics(
         state=STARTING, under_replicated=6, offline_partitions=0, active_controllers=1
@@ -235,6 +245,7 @@ MISMATCH_REASON = "sent a response that does not match the request"
     ],
 )
 def test_rejected_request_has_a_reason_and_advice(reply, expected_reason) -> None:
+    """With a ``reply`` of None, the agent applies its policy, which allows only the origin "x"."""
     reading = read_metrics(reply=reply, origins=["x"])
 
     assert expected_reason in reading.reason

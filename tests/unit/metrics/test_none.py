@@ -43,16 +43,18 @@ def test_reading_without_metrics_has_only_the_listener_status() -> None:
     assert not reading.shows_process
     assert not reading.shows_metrics
     assert reading.jvm is None
-    assert reading.asked_at == 1000.0
+    assert reading.asked_at == 1000.0  # the simulated clock starts at 1000
     assert reading.answered_at == 1000.3
     assert reading.max_age == 0.0
 
+    # The source for a single broker gives the same result.
     single_source = NoMetrics(1, ping, WorldClock(), timeout=5.0)
     assert single_source.read().metrics == reading.metrics
     assert not single_source.shows_process
 
 
 def test_ping_is_always_fresh_but_a_failed_metrics_reading_is_not() -> None:
+    """`count` records a reading as used, and `moved_on` returns whether a reading is fresh."""
     freshness = Freshness()
     ping_reading = MetricsReading(asked_at=100, answered_at=100, **NO_METRICS)
     freshness.count({2: ping_reading})
@@ -63,6 +65,7 @@ def test_ping_is_always_fresh_but_a_failed_metrics_reading_is_not() -> None:
 
 
 def test_host_process_reading_is_fresh_only_once() -> None:
+    """After `count` records a reading as used, only a new uptime is fresh (`moved_on`)."""
     freshness = Freshness()
     reading = MetricsReading(
         asked_at=100,

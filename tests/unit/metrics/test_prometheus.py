@@ -49,7 +49,10 @@ def test_metrics_are_found_with_any_exporter_rules() -> None:
     ],
 )
 def test_unrelated_series_is_ignored(series) -> None:
-    """A metric that the exporter's rules omit is unknown. It is never treated as 0."""
+    """A metric that the exporter's rules omit is unknown. It is never treated as 0.
+
+    A similar series replaces the under-replicated metric in the otherwise unchanged sample scrape.
+    """
     metrics = read_metrics(f"{scrape_without('underrep')}\n{series} 9").metrics
     assert metrics == Metrics(
         state=3, under_replicated=None, offline_partitions=0, active_controllers=1
@@ -121,17 +124,18 @@ def test_recovered_segments_are_counted() -> None:
 
     assert recovery is not None
     assert recovery.remaining == 2
-    assert recovery.segments == 119
+    assert recovery.segments == 150 - 31
 
 
 def test_starting_broker_reports_log_recovery_progress() -> None:
+    """Broker state 1 means starting, and 3 means running."""
     text = """
         kafka_server_kafkaserver_brokerstate 1
         kafka_log_logmanager_value{dir="/a",name="remainingLogsToRecover"} 7.0
         kafka_log_logmanager_remaininglogstorecover{dir="/b"} 5.0
         kafka_log_logmanager_value{dir="/a",name="remainingSegmentsToRecover",threadNum="0"} 2.0
     """
-    assert str(read_metrics(text).recovery) == "0 of 12 logs recovered"
+    assert str(read_metrics(text).recovery) == "0 of 12 logs recovered"  # 7 in /a and 5 in /b
     assert read_metrics(text.replace("state 1", "state 3")).recovery is None
 
     # These exporter rules omit the log recovery metrics.
@@ -169,17 +173,20 @@ def test_scrape_is_stale_while_the_timeout_counter_rises() -> None:
     assert source.read().metrics == EXPECTED_METRICS
     assert len(exporter.requests) == 3
 
+    # The counter rises again, so the next reading fails.
     exporter.first_responses = [scrape_with_timeouts(6), scrape_with_timeouts(7)]
     assert source.read().metrics is None
 
 
 def test_scrape_with_an_unchanged_duration_is_stale() -> None:
+    """Two real scrapes never take exactly the same time, so the second must come from a cache."""
     source = source_of(FakeExporter(f"{HEALTHY_SCRAPE}\njmx_scrape_duration_seconds 0.123456789"))
     assert source.read().metrics == EXPECTED_METRICS
     assert "serves a stale scrape" in source.read().reason
 
 
 def test_scrapes_after_the_first_are_filtered_until_the_rules_change() -> None:
+    """`exporter.filtered` records for each request whether it asked only for certain metrics."""
     exporter = FakeExporter()
     source = source_of(exporter)
     assert source.read().metrics == source.read().metrics == EXPECTED_METRICS
@@ -189,6 +196,7 @@ def test_scrapes_after_the_first_are_filtered_until_the_rules_change() -> None:
 
     exporter.text = FAMILIES["no rules"]  # the rules may change when the broker restarts
     assert source.read().metrics == EXPECTED_METRICS
+    # The third request used the old names and found no metrics, so it was repeated in full.
     assert exporter.filtered == [False, True, True, False]
 
     # The new rules may also omit a metric.
@@ -215,6 +223,7 @@ def test_scrape_filter_is_not_learned_from_a_starting_broker() -> None:
 
 
 def test_custom_metric_names_replace_the_defaults() -> None:
+    """The two metrics without a custom name keep their values from `HEALTHY_SCRAPE`."""
     custom_names = (
         MetricName(STATE, "my_state", labels={"role": "broker"}),
         MetricName(UNDER_REPLICATED, "my_urp", labels={}),
@@ -264,7 +273,10 @@ class LargeScrape(io.BytesIO):
 
 
 def test_a_reader_holds_only_a_small_piece_of_a_large_scrape() -> None:
-    """Hundreds of brokers are scraped at the same time."""
+    """Hundreds of brokers are scraped at the same time.
+
+    `LargeScrape` sends 1 MB, and records the peak memory use between its reads.
+    """
     read_metrics()  # fills the caches of the libraries
     scrape = LargeScrape()
     source = source_of(FakeExporter(first_responses=[Reply(scrape)]))

@@ -102,7 +102,11 @@ def read_metrics(
 def test_every_source_reads_the_metrics_of_the_node_role(
     source: str, node_mbeans, values, expected_metrics
 ) -> None:
-    """A missing metric is unknown. It is never treated as 0."""
+    """A missing metric is unknown. It is never treated as 0.
+
+    A dedicated controller has no broker state, and is reported as running (3). A combined node
+    reports the metadata lag of its broker.
+    """
     reading = read_metrics(source, node_mbeans, values)
     assert reading.metrics == expected_metrics
     assert bool(reading.reason) is (expected_metrics is None)

@@ -26,6 +26,7 @@ def test_successful_command_gives_no_reason(command: str) -> None:
 def test_last_output_line_of_a_failed_command_is_the_reason(
     command: str, expected_ending: str
 ) -> None:
+    """If the command printed nothing, the reason says how it ended."""
     reason = run_check_command(command, directory="/", limit_s=0.5)
     assert reason.startswith("--check-command: ")
     assert reason.endswith(expected_ending)

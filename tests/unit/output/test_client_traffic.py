@@ -49,6 +49,7 @@ def clients_column(progress: Progress) -> list[str]:
 
 
 def test_live_view_lists_stalled_brokers_first() -> None:
+    """The arguments give the traffic of brokers 1 to 5. None means that there is no result."""
     assert client_lines(progress_with_traffic(RESUMED, RESUMED, NOT_SEEN, STALLED, None)) == [
         "client traffic stalled on broker 4; not seen on broker 3; resumed on brokers 1, 2"
     ]
@@ -61,12 +62,16 @@ def test_broker_with_stalled_clients_is_marked_as_a_problem() -> None:
 
 
 def test_shortened_table_counts_hidden_brokers_and_never_hides_a_stall() -> None:
+    """Each series of 20 ordinary rows keeps its first 5 and last 2.
+
+    One row sums up the other 13.
+    """
     before_stall = [RESUMED, NOT_SEEN] * 10
     after_stall = [RESUMED] * 20
     progress = progress_with_traffic(*before_stall, STALLED, *after_stall)
     column = clients_column(progress)
 
-    assert len(column) == 17
+    assert len(column) == 17  # 8 rows on each side of the stalled broker
     assert column[5] == "7 not seen, 6 resumed"
     assert column[8] == "stalled"
     assert column[14] == "13 resumed"
@@ -88,6 +93,7 @@ def test_every_report_shows_the_traffic(traffic: ClientTraffic) -> None:
 
 
 def test_nothing_is_shown_without_the_option() -> None:
+    """Without --watch-clients, the client traffic of every broker is None."""
     progress = progress_with_traffic(None)
     assert client_lines(progress) == []
     assert clients_column(progress) == [""]  # an empty column is not drawn

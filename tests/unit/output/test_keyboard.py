@@ -73,15 +73,17 @@ def shell() -> Iterator[Shell]:
 
 
 def test_key_is_read_without_enter_and_is_not_echoed(shell: Shell) -> None:
+    """The program in the shell prints "heard <KEY>" for each key, and "over" when it exits."""
     shell.type("p")
-    assert shell.wait_for("heard <p>").strip() == ""
+    assert shell.wait_for("heard <p>").strip() == ""  # no echo precedes the program's output
 
     shell.type(EXIT_KEY)
     shell.wait_for("over")
-    shell.require_lines()
+    shell.require_lines()  # line mode and echo are on again
 
 
 def test_repeated_pending_key_is_handled_once(shell: Shell) -> None:
+    """The program in the shell prints "heard <KEY>" for each key, and "over" when it exits."""
     shell.type(f"pp{EXIT_KEY}")
     assert shell.wait_for("over").count("<p>") == 1
 
@@ -101,6 +103,8 @@ def test_ctrl_s_does_not_freeze_the_output(shell: Shell) -> None:
 def test_mouse_and_pasted_input_are_ignored_and_keys_ignore_case(
     shell: Shell, ignored_input: str
 ) -> None:
+    """The program prints "heard <KEY>" for each key. The first such line must be for p."""
+
     def press_p_and_check() -> bool:
         shell.type("P")
         return shell.shows("heard <")
@@ -123,6 +127,7 @@ def test_line_mode_is_restored_while_the_terminal_is_released(shell: Shell) -> N
 
 
 def test_a_run_in_the_background_leaves_the_terminal_alone(shell: Shell) -> None:
+    """`require_lines` asserts that the terminal is in its normal mode: line-buffered, with echo."""
     shell.type("\x1a")  # Ctrl-Z
     shell.wait_for("$ ")
     shell.require_lines()
@@ -142,6 +147,7 @@ def test_a_run_in_the_background_leaves_the_terminal_alone(shell: Shell) -> None
 
 
 def test_shell_restores_the_terminal_after_the_run_is_killed(shell: Shell) -> None:
+    """`require_lines` asserts that the terminal is in its normal mode: line-buffered, with echo."""
     shell.type(KILL_KEY)
     shell.wait_for("Killed")
     shell.wait_for("$ ")
@@ -163,6 +169,7 @@ time.sleep(30)
 
 
 def test_terminal_hangup_is_reported_to_a_surviving_run(tmp_path: Path) -> None:
+    """The program writes its first key to FILE. A hangup arrives as the pseudo-key `HUNG_UP`."""
     key_file = tmp_path / "heard"
     shell = Shell(f"FILE = {str(key_file)!r}{KEY_RECORDING_PROGRAM}")
     shell.type(f"{START} & disown\n")

@@ -64,7 +64,7 @@ def test_paused_run_stops_when_the_terminal_hangs_up(harness: KeyboardHarness) -
     harness.keyboard.press(HUNG_UP)
     assert harness.stop_requests == 0  # a run that is not paused continues without a terminal
 
-    harness.keyboard.press("p")
+    harness.keyboard.press("p")  # pauses the run, which nobody can resume without a terminal
     harness.keyboard.press(HUNG_UP)
     assert harness.stop_requests == 1
 
@@ -82,9 +82,9 @@ def test_keys_are_ignored_without_a_terminal_and_without_a_live_view() -> None:
     dev_null = os.open(os.devnull, os.O_RDONLY)
     with terminal() as tty:
         for view, stdin, reads_keys in (
-            (tty.screen, tty.slave, True),
-            (tty.screen, dev_null, False),
-            (PlainScreen(), tty.slave, False),
+            (tty.screen, tty.slave, True),  # a live view, with a terminal on stdin
+            (tty.screen, dev_null, False),  # stdin is not a terminal
+            (PlainScreen(), tty.slave, False),  # there is no live view
         ):
             report = Report(CapturedOutput())
             listen(report, view, lambda: None, stdin)

@@ -155,7 +155,7 @@ def test_secrets_are_masked_and_other_text_is_unchanged() -> None:
         assert SECRET in text, text
         assert SECRET not in masked_text, text
         assert "***" in masked_text, text
-        if not text.startswith("auth="):
+        if not text.startswith("auth="):  # that text has nothing before the credentials
             assert masked_text[:5] == text[:5], text  # the text before the secret is kept
     assert masked(TEXT_WITHOUT_SECRETS) == TEXT_WITHOUT_SECRETS
 
@@ -176,6 +176,7 @@ def test_a_record_is_one_line_with_the_name_of_its_library_and_no_secret() -> No
 
 
 def test_verbose_logs_the_tool_and_double_verbose_adds_libraries() -> None:
+    """The subprocess logs a detail and an error to the tool's ssh logger and to five libraries."""
     assert log_in_subprocess(verbose=0) == ("", "")
 
     stdout, stderr = log_in_subprocess(verbose=1)
@@ -209,5 +210,6 @@ def test_failing_libraries_print_nothing() -> None:
                 disconnections.get(timeout=30)
             process.send_signal(signal.SIGTERM)
             stdout, stderr = process.communicate(timeout=30)
+    # Exit code 143 means SIGTERM.
     assert (process.returncode, stdout, stderr.count("\n")) == (143, "", 1), stderr
     assert f" ERROR 127.0.0.1:{port}: interrupted by SIGTERM" in stderr

@@ -67,6 +67,7 @@ def test_metrics_follow_a_run_from_start_to_end(tmp_path: Path) -> None:
         metrics["last_end_timestamp_seconds"] == metrics["last_success_timestamp_seconds"] > 1.7e9
     )
 
+    # In the file, PENDING is called "untouched" and RESTARTING is called "in_hand".
     expected_counts = {"untouched": 1, "in_hand": 1, "down": 0, "restarted": 2, "skipped": 0}
     assert {state: metrics[f"brokers {state}"] for state in expected_counts} == expected_counts
 
@@ -77,20 +78,23 @@ def test_the_last_success_is_kept_until_the_next_one(tmp_path: Path) -> None:
     for outcome in (SUCCESS, BROKER_DOWN):
         open_metrics_file(path, outcome=outcome)
     after_failure = parse_samples(path.read_text())
-    assert after_failure["last_status"] == 5
+    assert after_failure["last_status"] == BROKER_DOWN.status
     assert after_failure[last_success] < after_failure["last_end_timestamp_seconds"]
 
+    # A run that is still active repeats the results of the earlier runs.
     open_metrics_file(path)
     metrics = parse_samples(path.read_text())
     assert metrics["running"] == 1
-    assert metrics["last_status"] == 5
+    assert metrics["last_status"] == BROKER_DOWN.status
     assert metrics[last_success] == after_failure[last_success]
 
+    # A run on another cluster does not inherit those results.
     open_metrics_file(path, sample_run(cluster="other/east"))
     assert last_success not in parse_samples(path.read_text())
 
 
 def test_file_is_always_world_readable(tmp_path: Path) -> None:
+    """Neither a strict umask (first run) nor the old file's mode (second run) restricts access."""
     path = tmp_path / "roll.prom"
     old_umask = os.umask(0o077)
 
@@ -119,6 +123,7 @@ def test_cluster_name_is_escaped_in_labels() -> None:
 
 
 def test_unhealthy_time_is_counted_within_one_wait() -> None:
+    """Each unhealthy check adds the time since the previous check."""
     file = MetricsFile("x.prom", sample_run(), no_warning)
 
     def unhealthy_seconds(
@@ -127,15 +132,19 @@ def test_unhealthy_time_is_counted_within_one_wait() -> None:
         file.follow(Progress(now=now, began=ZERO, step=step, step_began=step_began, health=health))
         return parse_samples(file.text())["unhealthy_seconds"]
 
-    assert unhealthy_seconds(10, 10, None) == 0
-    assert unhealthy_seconds(14, 10, Health.UNHEALTHY) == 4
-    assert unhealthy_seconds(20, 10, Health.HEALTHY) == 4
-    assert unhealthy_seconds(25, 10, Health.UNHEALTHY) == 9
-    assert unhealthy_seconds(26, 10, None, Step.ENDED) == 9
-    assert unhealthy_seconds(30, 30, Health.UNHEALTHY) == 0
+    assert unhealthy_seconds(now=10, step_began=10, health=None) == 0
+    assert unhealthy_seconds(now=14, step_began=10, health=Health.UNHEALTHY) == 4
+    assert unhealthy_seconds(now=20, step_began=10, health=Health.HEALTHY) == 4
+    assert unhealthy_seconds(now=25, step_began=10, health=Health.UNHEALTHY) == 9
+    assert unhealthy_seconds(now=26, step_began=10, health=None, step=Step.ENDED) == 9
+    assert unhealthy_seconds(now=30, step_began=30, health=Health.UNHEALTHY) == 0  # a new wait
 
 
 def test_refused_run_does_not_clear_the_broker_down_status(tmp_path: Path) -> None:
+    """A run that fails without touching a broker keeps an earlier exit code of 1, 4 or 5.
+
+    Those codes mean a defect, an early end and a down broker. The damage may still exist.
+    """
     path = tmp_path / "roll.prom"
     refusal = Outcome(status=3, message="", code="preflight-failed")
     interruption = Outcome(status=130, message="", code="interrupted")
@@ -176,13 +185,15 @@ def test_refused_run_does_not_clear_the_broker_down_status(tmp_path: Path) -> No
     later_run.flush()
     assert parse_samples(path.read_text())["last_status"] == 4
 
-    open_metrics_file(path, outcome=refusal)  # clients may still be locked out
+    # Exit code 4 is kept too, because a run that ended early may have left clients locked out.
+    open_metrics_file(path, outcome=refusal)
     assert parse_samples(path.read_text())["last_status"] == 4
 
 
 def test_a_broker_left_down_by_a_killed_run_is_shown_until_the_cluster_is_healthy(
     tmp_path: Path,
 ) -> None:
+    """A run without an outcome stands for a killed run. Exit code 5 means that a broker is down."""
     path = tmp_path / "roll.prom"
     open_metrics_file(path, outcome=SUCCESS)
     killed_run = open_metrics_file(path)
@@ -197,7 +208,7 @@ def test_a_broker_left_down_by_a_killed_run_is_shown_until_the_cluster_is_health
 
     killed_run.replace(path, text_of_killed_run)
     later_run = open_metrics_file(path)
-    # The guard has started the broker.
+    # A healthy check proves that the broker is back, so the first run's success shows again.
     later_run.follow(Progress(now=0, began=0, health=Health.HEALTHY))
     assert parse_samples(later_run.text())["last_status"] == 0
 

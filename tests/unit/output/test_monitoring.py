@@ -89,6 +89,7 @@ BROKER_DOWN_EVENT = {"event": "end", "status": 5, "text": 'broker 1 is "DOWN"', 
 
 @needs_jq
 def test_documented_chat_hook_posts_the_event_text(tmp_path: Path) -> None:
+    """The manual's script contains the chat URL, and skips "waiting" events."""
     assert posted_by_hook(CHAT_HOOK, BROKER_DOWN_EVENT, tmp_path) == {"text": 'broker 1 is "DOWN"'}
     assert posted_by_hook(CHAT_HOOK, {**BROKER_DOWN_EVENT, "event": "waiting"}, tmp_path) is None
     assert "https://chat.example.com/hooks/SECRET" in (tmp_path / "request.arguments").read_text()
@@ -99,6 +100,7 @@ def test_documented_pager_hook_fires_only_for_an_outage(tmp_path: Path) -> None:
     expected_alert = {"summary": 'broker 1 is "DOWN"', "source": "here", "severity": "critical"}
     assert posted_by_hook(PAGER_HOOK, BROKER_DOWN_EVENT, tmp_path) == expected_alert
 
+    # Stalled clients are an outage too, whether they end the run or cause a warning during it.
     stall_warning = {"code": "clients-stalled"}
     assert (
         posted_by_hook(PAGER_HOOK, {**BROKER_DOWN_EVENT, "status": 4, **stall_warning}, tmp_path)
@@ -111,6 +113,7 @@ def test_documented_pager_hook_fires_only_for_an_outage(tmp_path: Path) -> None:
         == expected_alert
     )
 
+    # Without a stall, nobody is paged for a success (0), an early end (4) or an active run (None).
     for exit_code in (0, 4, None):
         assert (
             posted_by_hook(PAGER_HOOK, {**BROKER_DOWN_EVENT, "status": exit_code}, tmp_path) is None

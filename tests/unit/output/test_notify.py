@@ -94,6 +94,7 @@ def notifications() -> NotificationRecorder:
 
 
 def test_begin_and_end_events_are_sent_once(notifications: NotificationRecorder) -> None:
+    """The sample run restarts one broker. Its end event repeats the fields of `BROKER_DOWN`."""
     notifications.enter_step(Step.PREPARING)
     assert notifications.kinds == []
 
@@ -170,6 +171,7 @@ def test_run_with_nothing_to_restart_sends_no_begin_event(
     ],
 )
 def test_long_wait_is_notified_once(step: Step, health: Health, expected_text: str) -> None:
+    """An empty ``expected_text`` means that the wait is normal and sends no event."""
     notifications = NotificationRecorder()
     notifications.enter_step(step, health)
     notifications.advance(seconds=299)  # a wait is notified after 5 minutes
@@ -184,6 +186,7 @@ def test_long_wait_is_notified_once(step: Step, health: Health, expected_text: s
 def test_first_warning_is_sent_at_once_and_later_ones_are_batched(
     notifications: NotificationRecorder,
 ) -> None:
+    # Neither a warning before the first step nor an ordinary log line sends a trouble event.
     notifications.warn("before the run")
     notifications.enter_step(Step.STARTING)
     notifications.warn("no trouble", level=Level.STEP)
@@ -210,7 +213,7 @@ def test_events_contain_no_secrets_or_control_characters(
     notifications: NotificationRecorder,
 ) -> None:
     notifications.enter_step(Step.STARTING)
-    notifications.warn("password=hunter2 no\x1b[2J\x07\nentry")
+    notifications.warn("password=hunter2 no\x1b[2J\x07\nentry", code="no-metrics")
     notifications.notifier.take(
         Outcome(
             status=4,
@@ -254,6 +257,7 @@ def test_notify_failure_is_reported_once_and_triggers_no_event() -> None:
 def test_hung_notify_command_does_not_delay_the_recovery_commands(
     capfd: pytest.CaptureFixture[str],
 ) -> None:
+    """The recovery command of `BROKER_DOWN`, "ssh kafka1 start", must always be the last line."""
     writer = CapturedOutput()
     report = Report(writer)
     may_exit = threading.Event()
@@ -268,9 +272,11 @@ def test_hung_notify_command_does_not_delay_the_recovery_commands(
     report.subscribers.append(notifier)
     started_at = time.monotonic()
     report.end(BROKER_DOWN)
-    assert time.monotonic() - started_at < 10  # a successful run would wait 12 s
+    assert time.monotonic() - started_at < 10  # only a successful run waits (12 s) for the hook
     assert delivered_events == []
     assert writer.errors[-1] == "ssh kafka1 start\n"
+
+    # Closing waits for the hook, reports its failure, and then repeats the recovery command.
     threading.Timer(0.05, may_exit.set).start()
     report.close(commands=BROKER_DOWN.commands)
     assert len(delivered_events) == 1
@@ -293,6 +299,7 @@ def run_hook(tmp_path: Path) -> Callable[..., str]:
 def test_shell_command_gets_the_event_on_stdin(
     run_hook: Callable[..., str], tmp_path: Path
 ) -> None:
+    """`run_hook` runs the command in ``tmp_path``, and returns "" on success."""
     event = b'{"text": "%s"}' % (b"x" * 200_000)
 
     assert run_hook('cat | tee one > "./t w o" ; ps -o sid= -p $$ > sid', event=event) == ""
@@ -301,11 +308,12 @@ def test_shell_command_gets_the_event_on_stdin(
 
 
 def test_failure_includes_the_last_output(run_hook: Callable[..., str], tmp_path: Path) -> None:
+    """An empty problem means that the command succeeded."""
     for command, expected_problem in {
         "true": "",
-        "exec >&- 2>&-; sleep 0.3": "",
-        "yes | head -c 3000000": "",
-        "sleep 30 & true": "",
+        "exec >&- 2>&-; sleep 0.3": "",  # closes its output before it exits
+        "yes | head -c 3000000": "",  # prints more than a pipe holds
+        "sleep 30 & true": "",  # leaves a child behind, which must not be waited for
         "exit 3": "the command exited with code 3",
         "echo one; echo --token hunter2 >&2; false": "code 1, and printed: one | --token ***",
         "no-such-command-here": "exited with code 127, and printed: ",
@@ -318,7 +326,9 @@ def test_failure_includes_the_last_output(run_hook: Callable[..., str], tmp_path
 
     for process in programs_in(tmp_path):  # the background sleep is still running
         os.kill(process, signal.SIGKILL)
-    assert run_command("true", directory="", event=b"") == ""  # the working directory is gone
+
+    # An empty directory name means that the run's working directory was deleted.
+    assert run_command("true", directory="", event=b"") == ""
 
     expected_problem = "the command could not be run: No such file or directory"
     assert run_command("true", f"{tmp_path}/none", b"") == expected_problem
@@ -330,6 +340,7 @@ def test_failure_includes_the_last_output(run_hook: Callable[..., str], tmp_path
 def test_a_command_that_hangs_is_killed_with_its_children(
     run_hook: Callable[..., str], tmp_path: Path, command: str
 ) -> None:
+    """The command and its children run in ``tmp_path``, so no process may remain there."""
     problem = run_hook(command, limit_s=0.2)
     assert problem.startswith("the command was still running after 0.2 s, and was killed")
 
@@ -385,6 +396,7 @@ def test_output_is_masked_before_it_is_truncated() -> None:
 
 
 def test_a_warning_is_masked_before_it_is_shortened() -> None:
+    """Shortening the warning first would cut off the quote that marks the end of the password."""
     notifications = NotificationRecorder()
     notifications.enter_step(Step.WAITING)
     notifications.warn(f"password='open sesame {'x' * MAX_TEXT}'")

@@ -28,6 +28,8 @@ def test_html_report_is_well_formed_without_scripts_or_external_links() -> None:
         assert "url(" not in page, name
         assert "@import" not in page, name
         assert all(character.isprintable() or character == "\n" for character in page), name
+
+        # Only the report of an active run reloads itself.
         is_running = "Written at" in page and "reloads itself" in page
         refresh_tag = ("meta", {"http-equiv": "refresh", "content": "5"})
         assert (refresh_tag in read(page).elements) is is_running, name
@@ -35,6 +37,10 @@ def test_html_report_is_well_formed_without_scripts_or_external_links() -> None:
 
 
 def test_markup_in_messages_is_escaped_and_truncated() -> None:
+    """The "hostile" run logs the markup below, and a message of a million characters.
+
+    `text_of` drops real tags, so the markup appears in its result only if it was escaped.
+    """
     page = SAMPLE_RUNS["hostile"]().page
     assert "<script>alert(1)</script>\"'><img src=x onerror=alert(2)>" in text_of(page)
     assert len(page) < 60_000
@@ -59,6 +65,7 @@ def test_down_broker_is_the_headline_while_the_run_continues() -> None:
 
 
 def test_outcome_is_the_headline_with_the_next_command() -> None:
+    """In the "down" run, broker 3 of 6 does not come back, and the run ends after 8 min 34 s."""
     run = SAMPLE_RUNS["down"]()
     run.now += 3600  # time after the end of the run does not add to its duration
     text = text_of(run.page)
@@ -74,7 +81,7 @@ def test_every_exit_code_has_a_headline() -> None:
         run = ScriptedRun(brokers=1)
         run.end(exit_code, "a sentence", "dry-run-passed" if exit_code == 0 else "x")
         assert "<h1>" in run.page
-    assert "<h1>Interrupted by a signal</h1>" in run.page
+    assert "<h1>Interrupted by a signal</h1>" in run.page  # the last run ended with SIGTERM
 
 
 @pytest.mark.parametrize(
@@ -87,6 +94,7 @@ def test_headline_warns_of_data_loss_unless_the_run_was_refused(exit_code: int, 
 
 
 def test_html_report_shows_the_plan_versions_and_resume_command() -> None:
+    """All values come from the "running" sample, which has restarted brokers 1 to 4 of 6."""
     text = text_of(SAMPLE_RUNS["running"]().page)
 
     assert "cluster main/us-east: KRaft, 3 controllers" in text
@@ -99,7 +107,7 @@ def test_html_report_shows_the_plan_versions_and_resume_command() -> None:
 def test_html_report_lists_every_kafka_version_and_formats_commands_as_code() -> None:
     run = ScriptedRun(brokers=1)
     run.wait(under_replicated=0)
-    run.release = "4.1"  # a roll may be an upgrade
+    run.release = "4.1"  # the roll upgrades Kafka from the sample's default, 3.9
     run.wait(under_replicated=0)
     run.say("stop with `service <x> stop`, an odd ` stays")
     run.say("stop with `service <x> stop` first")
@@ -148,6 +156,10 @@ RESTARTED_RECORD = replace(STOPPED_RECORD, state=State.RESTARTED, gone_at=14.0, 
     ],
 )
 def test_each_phase_lasts_until_the_next_one(record: Record, expected_phases: str) -> None:
+    """Each phase is written as "name start-end". An unfinished phase lasts until now (99).
+
+    Both sample records were stopped at 10. `RESTARTED_RECORD` was gone at 14 and back at 30.
+    """
     start_at = 16.0 if record.back_at else None
     phase_spans = spans(record, start_at, now=99.0)
     assert (
@@ -162,6 +174,7 @@ def test_each_phase_lasts_until_the_next_one(record: Record, expected_phases: st
 def test_time_axis_shows_wall_clock_time_and_the_date_for_long_runs(
     duration_s: int, expected_label: str
 ) -> None:
+    """The sample run begins on 17 Dec at 04:00:02. The first tick is at a sixth of its duration."""
     position_percent, label = next(Axis(ZERO, ZERO + duration_s).ticks(sample_run().wall))
     assert position_percent == 16.67
     assert label == expected_label
@@ -191,6 +204,7 @@ def test_html_report_is_complete_in_quiet_mode(tmp_path: Path) -> None:
 
 
 def test_run_identity_cannot_close_its_html_comment() -> None:
+    """`mark` returns the text of an HTML comment that names the file's owner in JSON."""
     holder = {"user": "--><script>", "host": "h", "pid": 1}
     line = PageFile(given="x", run=sample_run(holder=holder), warn=no_warning).mark()
 
@@ -223,7 +237,7 @@ class WriteCountingFile(LiveFile):
 def test_file_is_refreshed_when_idle(tmp_path: Path) -> None:
     file = WriteCountingFile(tmp_path / "y", max_age_s=0.01)
     file.open()
-    assert all(file.written.acquire(timeout=60) for _ in range(4))
+    assert all(file.written.acquire(timeout=60) for _ in range(4))  # waits for four writes
 
     # End the run, or the file would keep being written during all later tests.
     file.put(Outcome(status=0, message="all is well"))
@@ -235,8 +249,9 @@ def test_writes_are_rate_limited_when_busy(tmp_path: Path) -> None:
     for _ in range(50):
         file.put("news")
         file.flush()
-    assert file.write_count <= 25
+    assert file.write_count <= 25  # at most half of the 50 updates caused a write
 
+    # Each write stores its own number, so the file must end up with the number of the last one.
     file.put(Outcome(status=0, message="all is well"))
     file.flush()
     assert (tmp_path / "x").read_text() == str(file.write_count)

@@ -14,6 +14,8 @@ BROKERS = {broker_id: Broker(broker_id, f"kafka{broker_id}") for broker_id in ra
 
 
 def test_thousand_brokers_with_their_own_values_take_a_few_lines():
+    """Each broker's host name becomes HOST. Of the 1,000 new racks, only the first is shown."""
+
     def changes(broker):
         listeners = (f"A://{broker.host}:9092", f"A://{broker.host}:9099")
         yield Change("advertised.listeners", *listeners)

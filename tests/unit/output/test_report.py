@@ -27,6 +27,7 @@ UNHEALTHY = Verdict(
 
 
 def test_a_full_disk_and_a_closed_pipe_are_survived() -> None:
+    """The working pipe comes last, so it gets its line only if the writer survives both errors."""
     writer = Writer(PlainScreen())
     closed_reader, broken_pipe = os.pipe()
     os.close(closed_reader)
@@ -84,6 +85,7 @@ def test_reason_is_logged_once_a_minute_and_again_in_the_next_wait() -> None:
 
 
 def test_quiet_prints_only_on_failure_with_all_warnings_first() -> None:
+    """`BROKERS` holds brokers 1 to 1000."""
     writer = CapturedOutput()
     report = Report(writer, quiet=True)
     report.say("a plan")
@@ -112,7 +114,7 @@ def test_quiet_prints_only_on_failure_with_all_warnings_first() -> None:
         "n1 start\n",
         "n2 start\n",
     ]
-    assert writer.lines == writer.errors
+    assert writer.lines == writer.errors  # everything went to stderr
 
 
 @pytest.mark.parametrize("exit_code", [0, 4])
@@ -125,10 +127,11 @@ def test_quiet_prints_urgent_warnings_at_once(exit_code: int) -> None:
     assert [line.partition(": ")[2] for line in writer.errors] == expected
 
     report.end(Outcome(exit_code, "the end"))
-    assert "".join(writer.lines).count("harmful") == 1
+    assert "".join(writer.lines).count("harmful") == 1  # the end does not repeat the warning
 
 
 def test_result_groups_brokers_by_outcome() -> None:
+    """The last argument of `summary` lists unavailable brokers that this run did not stop."""
     broker_1, broker_2, broker_3, broker_4, broker_5, broker_6 = BROKERS[:6]
     fates = {
         broker_1: Fate.RESTARTED,
@@ -220,6 +223,10 @@ def test_warnings_problems_and_reasons_have_their_code_at_the_end_of_their_line(
 
 
 def test_quiet_still_shows_the_context_of_a_prompt() -> None:
+    """With ``asks``, output is shown until `enable_quiet` is called after the first prompt.
+
+    From then on, warnings and lines with ``keep`` are held back until the next prompt.
+    """
     writer = CapturedOutput()
     report = Report(writer, quiet=True, asks=True)
     report.say("a plan")
@@ -228,7 +235,7 @@ def test_quiet_still_shows_the_context_of_a_prompt() -> None:
     report.say("what happens then")
     report.say("the canary is back", keep=True)
     report.warn("it had an unclean shutdown")
-    assert len(writer.lines) == 2
+    assert len(writer.lines) == 2  # the plan and the first prompt
     assert "a plan" in writer.lines[0]
 
     report.ask("Restart the others?")
@@ -249,6 +256,10 @@ def printed_tables(write_to: Callable[[Report], None]) -> list[Sheet]:
 
 
 def test_large_plan_table_is_shortened_but_keeps_unusual_rows() -> None:
+    """Of 1,000 brokers, only 401 is unusual.
+
+    A series of similar rows keeps its first 5 and last 2.
+    """
     rows = [
         PlanRow(order=str(broker.id), broker=broker, since="", role="", finding="ok")
         for broker in BROKERS
@@ -264,6 +275,10 @@ def test_large_plan_table_is_shortened_but_keeps_unusual_rows() -> None:
 
 
 def test_large_result_table_is_shortened_but_keeps_unusual_rows() -> None:
+    """Of 1,000 brokers, only 151 is unusual. A series of similar rows keeps its first 5 and last 2.
+
+    Brokers 1 to 300 were restarted, and broker N was down for N seconds.
+    """
     records = [
         Record(broker, State.RESTARTED, stopped_at=0, back_at=broker.id) for broker in BROKERS[:300]
     ]

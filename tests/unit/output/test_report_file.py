@@ -65,7 +65,7 @@ def warnings() -> WarningRecorder:
 @pytest.fixture
 def live_run() -> Iterator[subprocess.Popen[bytes]]:
     """A process that looks like a run of the tool."""
-    # its command line in /proc is still empty for a moment after Popen returns: wait for a prompt
+    # The child's command line in /proc is briefly empty after Popen, so wait for its prompt.
     process = subprocess.Popen(
         [sys.executable, "-c", "input('>')", "kafka_rolling_restart"],
         stdin=subprocess.PIPE,
@@ -133,6 +133,7 @@ def test_report_is_valid_for_every_state_step_and_outcome() -> None:
     base_progress = replace(
         PROGRESS, step_began=1003.0, brokers=(BROKER,), reasons=(unregistered_reason,), count=3
     )
+    # The expected status, code and commands. An outcome of None means that the run is active.
     fields_by_outcome = {
         None: [None, None, []],
         Outcome(status=0, message="well", code="done"): [0, "done", []],
@@ -162,14 +163,19 @@ def test_report_contains_no_secrets_or_control_characters() -> None:
     progress = replace(PROGRESS, records=(record,), detail=hostile_text, reasons=reasons)
     report_json = json.dumps(document(RUN, progress, Outcome(status=5, message=hostile_text)))
 
-    assert report_json.count("no?[2J? entry") == 4
+    assert report_json.count("no?[2J? entry") == 4  # the problem, reason, detail and outcome
     assert "\\u00" not in report_json
     assert "\\n" not in report_json
+    # The command line of `RUN` contains "--token hunter2".
     assert "--token ***" in report_json
     assert "hunter2" not in report_json
 
 
 def test_timestamps_are_wall_clock_and_durations_are_seconds() -> None:
+    """`RUN` begins at 03:00:00.
+
+    The broker is stopped after 1 s, back at 4.5 s and healthy at 5 s.
+    """
     record = replace(RECORDS[State.RESTARTED], was_clean=False)
     (broker,) = document(RUN, replace(PROGRESS, records=(record,)), outcome=None)["brokers"]
 
@@ -177,14 +183,16 @@ def test_timestamps_are_wall_clock_and_durations_are_seconds() -> None:
     assert broker["down_s"] == 3.5
     assert broker["healthy"] == "2026-11-24T03:00:05.000+00:00"
     assert broker["healthy_after_s"] == 4.0
-    assert broker["whole"] == broker["healthy"]
+    assert broker["whole"] == broker["healthy"]  # the "whole" fields are aliases
     assert broker["whole_after_s"] == broker["healthy_after_s"]
     assert broker["stopped_cleanly"] is False
     assert record.result == "restarted, had an unclean shutdown"
-    assert record.kind is None  # so a shortened table never hides this row
+    # A shortened table merges rows of the same kind, so a row without a kind is never hidden.
+    assert record.kind is None
 
 
 def test_a_field_has_its_value_or_null_if_it_is_not_known() -> None:
+    """`RUN` begins at clock time 1000, or 03:00:00. That is also the default start of a step."""
     record = replace(RECORDS[State.RESTARTED], old_version="3.9.1")
     full_progress = replace(
         PROGRESS, records=(record,), step_began=1003.0, resume="krr", detail="x"
@@ -213,13 +221,14 @@ def test_the_schema_names_every_field_and_lets_later_versions_add_others() -> No
     json.loads(schema, object_hook=collect)
 
     objects = [node for node in nodes if node.get("type") == "object"]
-    assert len(objects) == 8
+    assert len(objects) == 8  # guards against a search that misses some of the schema's objects
     for object_schema in objects:
         assert "additionalProperties" not in object_schema
+        # Every field is required, unless its description says that a later release added it.
         assert sorted(object_schema["required"]) == sorted(
             name
             for name, field in object_schema["properties"].items()
-            if " Since " not in field.get("description", "")  # earlier releases did not write it
+            if " Since " not in field.get("description", "")
         )
 
 
@@ -257,7 +266,7 @@ def test_symlink_and_file_mode_are_preserved(tmp_path: Path, warnings: WarningRe
         os.umask(old_umask)
     modes = [stat.S_IMODE((tmp_path / name).stat().st_mode) for name in ("new", "old")]
 
-    assert modes == [0o640, 0o604]
+    assert modes == [0o640, 0o604]  # the new file follows the umask, and the old one keeps its mode
     assert (tmp_path / "link").is_symlink()
     assert read_report(tmp_path / "old")
 
@@ -265,7 +274,7 @@ def test_symlink_and_file_mode_are_preserved(tmp_path: Path, warnings: WarningRe
 def test_symlink_swapped_for_the_temporary_file_is_not_followed(
     tmp_path: Path, warnings: WarningRecorder
 ) -> None:
-    """The owner of the directory can do this while root writes its report there."""
+    """The owner of the directory can make this swap while root writes its report there."""
     directory = tmp_path / "theirs"
     protected_file = tmp_path / "precious"
     directory.mkdir()
@@ -287,7 +296,7 @@ def test_symlink_swapped_for_the_temporary_file_is_not_followed(
         (directory / name).touch(0o644)
         pending_patterns.append(f".{name}.*")
         file_class(str(directory / name), RUN, warnings).open()
-        assert not pending_patterns
+        assert not pending_patterns  # the swap took place
         assert stat.S_IMODE(protected_file.stat().st_mode) == 0o600
 
 
@@ -364,12 +373,16 @@ def test_metrics_file_is_owned_by_its_run_until_it_ends(
         MetricsFile(path, RUN, warnings).open()
     file.put(Outcome(status=0, message="done", code="done"))
     file.flush()
-    MetricsFile(path, RUN, warnings).open()
+    MetricsFile(path, RUN, warnings).open()  # no longer raises LockHeld
 
 
 def test_file_of_an_earlier_run_with_the_same_pid_is_taken_over(
     tmp_path: Path,
 ) -> None:
+    """The subprocess finds its own PID in the old report, and must not treat that as a live run.
+
+    Its last argument makes it look like the tool. The new report has the sample run's `OWN_PID`.
+    """
     code = f"""
 import os, sys
 from {__name__} import *
@@ -441,6 +454,11 @@ def takeover_warning(path: Path, old_report: dict[str, Any], **run_changes: Any)
 def test_broker_left_down_is_reported_and_the_old_file_is_kept(
     tmp_path: Path, old_report: dict[str, Any]
 ) -> None:
+    """The old run (`DEAD_PID`) began at 03:00, left broker 3 down, and never reached broker 2.
+
+    Its report has forged commands that contain "evil". The new run's own commands are "service
+    kafka start" and, to resume, "go on with IDS since TIME".
+    """
     path = tmp_path / "r.json"
 
     warning = takeover_warning(path, old_report)
@@ -460,6 +478,7 @@ def test_broker_left_down_is_reported_and_the_old_file_is_kept(
 def test_no_resume_command_is_offered_for_another_cluster(
     tmp_path: Path, old_report: dict[str, Any]
 ) -> None:
+    """The old report is from the cluster x/main, where its run left broker 3 down."""
     warning = takeover_warning(tmp_path / "r.json", old_report, cluster="main/another")
     assert "left broker 3 (n3) DOWN" in warning
     assert "that run's remaining brokers" not in warning
@@ -468,7 +487,10 @@ def test_no_resume_command_is_offered_for_another_cluster(
 def test_no_resume_command_is_offered_for_a_run_with_other_options(
     tmp_path: Path, old_report: dict[str, Any]
 ) -> None:
-    """The command would lack the earlier run's options, such as those of an upgrade."""
+    """The command would lack the earlier run's options, such as those of an upgrade.
+
+    The earlier run left brokers 2 and 3 to restart. A resume command would begin with "go on with".
+    """
     old_report["host"] = "ops2"
 
     warning = takeover_warning(tmp_path / "r.json", old_report, command=["other", "--no-confirm"])
@@ -476,13 +498,14 @@ def test_no_resume_command_is_offered_for_a_run_with_other_options(
     assert "`go on with" not in warning
     assert "--broker-ids 2,3 to its original options" in warning
     # A run on another machine may still be active, unless its report says that it has ended.
-    may_be_active = "Check whether that run (pid 4194305) is still active on ops2" in warning
+    may_be_active = f"Check whether that run (pid {DEAD_PID}) is still active on ops2" in warning
     assert may_be_active is (old_report["ended"] is None)
 
 
 def test_no_resume_command_is_offered_to_the_run_that_resumes(
     tmp_path: Path, old_report: dict[str, Any]
 ) -> None:
+    """The old run left broker 3 down and broker 2 untouched. The new run already selects both."""
     command = ["x", "--broker-ids", "2,3"]
     warning = takeover_warning(tmp_path / "r.json", old_report, command=command)
 
@@ -493,6 +516,7 @@ def test_no_resume_command_is_offered_to_the_run_that_resumes(
 def test_no_resume_command_is_offered_to_a_cron_job_that_restarts_all_brokers(
     tmp_path: Path, old_report: dict[str, Any]
 ) -> None:
+    """The old run left broker 3 down. The new run repeats its command, so it misses no broker."""
     cron_command = [*old_report["command"], "--no-confirm"]
     old_report["command"] = cron_command
     warning = takeover_warning(tmp_path / "r.json", old_report, command=cron_command)
@@ -502,6 +526,7 @@ def test_no_resume_command_is_offered_to_a_cron_job_that_restarts_all_brokers(
 
 
 def test_down_broker_is_reported_on_a_full_disk(tmp_path: Path, warnings: WarningRecorder) -> None:
+    """The killed run's report lists broker 3 as down."""
     file = FileOnFaultyDisk(tmp_path / "r.json", warnings)
     (tmp_path / "r.json").write_text(json.dumps(report_of_killed_run()))
     file.error = DISK_FULL
@@ -594,10 +619,12 @@ def test_stale_report_warning_comes_before_the_last_line(tmp_path: Path) -> None
         )
     )
     assert writer.errors == writer.lines
-    assert len(writer.lines) == 3
+    assert len(writer.lines) == 3  # the warning, the error and the recovery command
     assert ending_of(writer.lines[:1]).code == "report-not-written"
     assert ending_of(writer.lines).code == "broker-down"
     assert writer.lines[-1] == "ssh n1 start\n"
+
+    # The warning is also shown after a successful run with --quiet.
     writer = final_output(Outcome(status=0, message="all restarted"), quiet=True)
     assert "The file may be stale" in writer.errors[-1]
 
@@ -621,7 +648,7 @@ def test_report_on_stdout_is_complete_with_a_slow_reader(
         while chunk := os.read(reader, 65536):
             chunks.append(chunk)
 
-    slow_reader = threading.Timer(0.05, read_all)  # the pipe is full by then
+    slow_reader = threading.Timer(0.05, read_all)  # the delay lets the writer fill the pipe
     slow_reader.start()
     file._write()
     os.close(file._stdout)
@@ -635,7 +662,10 @@ def report_of_run(pid: int) -> dict[str, Any]:
 
 
 def test_report_on_stdout_is_the_only_output_there() -> None:
-    """This also holds if Python treats warnings as errors, as in some CI jobs."""
+    """This also holds if Python treats warnings as errors, as in some CI jobs.
+
+    Nothing listens on port 1, so the run fails. All of stdout must still parse as JSON.
+    """
     command = "-m kafka_rolling_restart --bootstrap-server 127.0.0.1:1 --dry-run --report -"
     environment = {**os.environ, "PYTHONWARNINGS": "error"}
     completed = subprocess.run(

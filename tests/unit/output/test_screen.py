@@ -53,6 +53,11 @@ def log_entry(
 
 
 def test_a_table_leaves_out_its_empty_columns_and_then_the_optional_ones_to_fit() -> None:
+    """In `PLAN`, "rack" is empty, and both "rack" and "up since" are optional.
+
+    With racks filled in, the table is 53 characters wide. Without that column, it is 45.
+    """
+
     def visible_columns(table: Table, width: int) -> list[str]:
         with terminal(columns=width) as tty:
             header = tty.show(Sheet(table, lines=()))[0]
@@ -75,6 +80,7 @@ def test_a_table_leaves_out_its_empty_columns_and_then_the_optional_ones_to_fit(
 
 
 def test_live_area_stays_below_the_log_and_is_cleared_at_the_end() -> None:
+    """The terminal's clock is 100 s into the wait. Log lines get a time once the roll has begun."""
     with terminal() as tty:
         waiting_headline = "waiting until the cluster is healthy, 1 min 40 s"
         assert tty.show(log_entry("plan"), WAITING)[:2] == ["plan", waiting_headline]
@@ -87,12 +93,14 @@ def test_live_area_stays_below_the_log_and_is_cleared_at_the_end() -> None:
 
 
 def test_live_area_shows_elapsed_time_and_is_redrawn_only_on_change() -> None:
+    """The terminal's clock starts 1 min 40 s into the wait."""
     with terminal() as tty:
         tty.show(WAITING)
         bytes_written = len(tty.raw)
         tty.clock.sleep(0.1)
         tty.show()
-        assert len(tty.raw) == bytes_written
+        assert len(tty.raw) == bytes_written  # the displayed second has not changed
+
         tty.write("^C")  # the echo of a key
         tty.clock.sleep(4)
         assert tty.show()[0] == "waiting until the cluster is healthy, 1 min 44 s"
@@ -100,6 +108,7 @@ def test_live_area_shows_elapsed_time_and_is_redrawn_only_on_change() -> None:
 
 
 def test_step_in_the_live_area_is_logged_only_when_verbose() -> None:
+    """Log lines appear above the live area, so its headline is first only if nothing was logged."""
     with terminal() as tty:
         assert tty.show(STOPPING, log_entry("stopping it", Level.STEP))[0] == STOPPING_HEADLINE
     with terminal(verbose=True) as tty:
@@ -107,6 +116,7 @@ def test_step_in_the_live_area_is_logged_only_when_verbose() -> None:
 
 
 def test_lines_that_scroll_off_the_top_stay_intact() -> None:
+    """Line 0 has no time, because it is logged before the first progress update begins the roll."""
     with terminal(lines=6) as tty:
         for number in range(20):
             tty.show(log_entry(f"line {number}"), STOPPING)
@@ -160,6 +170,10 @@ def test_prose_is_wrapped_between_words_and_a_command_or_a_path_is_not_broken() 
 
 @pytest.mark.parametrize("partial_line", ["copying ... 50%", "x" * 79, "x" * 80])
 def test_nothing_is_drawn_while_the_terminal_is_handed_over(partial_line: str) -> None:
+    """Another program leaves an unfinished line on the 80-column terminal, which must stay intact.
+
+    Log lines are still printed, but the live area returns only when the handover ends.
+    """
     with terminal() as tty:
         tty.show(STOPPING, HandOver(to_others=True))
         tty.write(partial_line)
@@ -178,7 +192,7 @@ def test_nothing_is_drawn_while_the_terminal_is_handed_over(partial_line: str) -
 def test_redirected_stderr_gets_plain_lines(tmp_path: Path) -> None:
     with (tmp_path / "err").open("wb") as file, terminal(stderr=file.fileno()) as tty:
         warning = log_entry("beware", Level.WARNING, "1/3 broker 1 (n1)", descriptor=STDERR)
-        assert len(tty.show(STOPPING, warning)) == LIVE_AREA_LINES
+        assert len(tty.show(STOPPING, warning)) == LIVE_AREA_LINES  # the warning is not on screen
     stderr = (tmp_path / "err").read_text()
     assert stderr == "2026-11-24T12:00:00+00:00 WARNING 1/3 broker 1 (n1): beware\n"
 
@@ -199,6 +213,7 @@ def test_output_is_ascii_and_the_cursor_is_never_hidden() -> None:
 
 
 def test_unicode_terminal_gets_symbols_in_the_live_area_and_tables() -> None:
+    """In `STOPPING`, broker 1 is restarted, broker 2 is stopping, and broker 3 is pending."""
     result = Table(
         columns=("id", "result"),
         optional=(),
@@ -234,6 +249,7 @@ def test_symbols_are_shown_only_in_a_utf_8_locale(has_signs: bool, environ: dict
 
 
 def test_curve_shows_the_maximum_per_10_s_and_gaps_for_unknown_counts() -> None:
+    """Each tuple holds the under-replicated counts of 10 s. They are drawn as 8, a gap, and 6."""
     with terminal(has_signs=True) as tty:
         for counts in ((0, 8, 4), (None,), (6,)):
             for count in counts:
@@ -244,6 +260,7 @@ def test_curve_shows_the_maximum_per_10_s_and_gaps_for_unknown_counts() -> None:
 
 
 def test_key_help_is_the_last_line_and_details_show_more_steps() -> None:
+    """The live area shows the last two steps, or the last five with details."""
     with terminal() as tty:
         steps = [log_entry(f"step {number}", Level.STEP) for number in range(9)]
         last_steps = [f"12:00:00 step {number}" for number in range(4, 9)]
@@ -259,6 +276,7 @@ def test_key_help_is_the_last_line_and_details_show_more_steps() -> None:
 
 
 def test_wide_characters_do_not_corrupt_the_live_area() -> None:
+    """If a line overflowed, each redraw would leave a copy of the "broker 2" headline behind."""
     with terminal(columns=30) as tty:
         for _ in range(3):
             screen_lines = tty.show(replace(STOPPING, detail="起動していません" * 20))

@@ -150,6 +150,7 @@ def test_current_activity_is_shown_first(expected_text: str) -> None:
 
 
 def test_narrow_terminal_omits_the_progress_bars() -> None:
+    """`WAITING` began at time 1000, and needs 12 healthy checks before the first of 3 restarts."""
     lines = render(replace(WAITING, healthy=3), now=1035, width=50)
     assert lines[1:4] == ["3 of 12 checks, then broker 1", "", "0 of 3 restarted, 35 s so far"]
 
@@ -161,10 +162,12 @@ def test_message_that_exceeds_its_lines_is_truncated() -> None:
 
 
 def test_large_batch_lists_its_first_brokers_and_the_map_shows_all() -> None:
+    """Broker 1 is back and is not listed, broker 2 is starting, and the rest are stopping."""
     lines = render(batch_of(size=60), now=1112)
-    assert lines[4:6] == ["and 56 more", ""]
+    assert lines[4:6] == ["and 56 more", ""]  # after the headline and brokers 2 to 4
     assert "▲ 1 starting  ▼ 58 stopping" in lines[-1]
 
+    # With details, a batch of nine is listed up to its last broker.
     detailed_lines = render(batch_of(size=9), now=1112, with_details=True)
     assert detailed_lines[8].startswith("▼ broker 9 (kafka9)")
 
@@ -181,7 +184,9 @@ def test_the_last_events_are_shown_if_the_map_leaves_room_for_them() -> None:
     assert previous_event == events[1]
     assert key_help == "p pause"
     assert last_event.startswith("12:00:03")
-    assert len(last_event) <= 80
+    assert len(last_event) <= 80  # the long event is cut to the terminal's width
+
+    # Without spare lines, the events are omitted.
     assert (
         render(
             STOPPING,
@@ -215,7 +220,7 @@ TWO_RESTARTING = (DONE, *(replace(RESTARTING, broker=broker) for broker in BROKE
         ({"records": TWO_RESTARTING}, 1250, 30),
         ({"records": (DONE, RESTARTING)}, 1180, 10),
         ({"records": (DONE, RESTARTING)}, 1200, None),  # the last broker is overdue
-        # a controller takes less time than a broker
+        # A controller restarts faster than a broker, so its time alone gives no estimate.
         ({"records": (RESTARTED_CONTROLLER, *PENDING)}, 1030, None),
         ({"records": (RESTARTED_CONTROLLER, DONE, *PENDING[1:])}, 1100, 140),
     ],
@@ -223,10 +228,12 @@ TWO_RESTARTING = (DONE, *(replace(RESTARTING, broker=broker) for broker in BROKE
 def test_estimate_is_based_on_the_restarts_so_far(
     changes: dict[str, Any], now: float, expected_s: float | None
 ) -> None:
+    """In `STOPPING`, broker 1 took 90 s, broker 2 was stopped at time 1100, and 3 is pending."""
     assert replace(STOPPING, **changes).left_s(now) == expected_s
 
 
 def test_final_count_includes_restarted_brokers_without_a_healthy_check() -> None:
+    """In `ALL_DONE`, all three brokers are back, but their health checks have not finished."""
     progress = replace(STOPPING, records=ALL_DONE)
     assert replace(progress, step=Step.WAITING).settled == 0
     assert replace(progress, step=Step.ENDED).settled == 3
@@ -303,6 +310,7 @@ def test_map_shows_a_symbol_per_node_by_rack_or_only_the_legend(expected_text: s
 
 
 def test_narrow_map_omits_ids_and_wraps_the_legend() -> None:
+    """`fleet_progress` uses three racks, and marks the first five brokers as restarted."""
     brokers = [replace(broker, rack="a" if broker.id < 9 else "b") for broker in FLEET[:9]]
     progress = replace(STOPPING, records=tuple(map(Record, brokers)))
     lines = text_of(cluster_map(progress, width=24, height=8))
@@ -386,12 +394,14 @@ def test_curve_is_scaled_to_its_maximum_and_blank_for_an_unknown_count() -> None
     ],
 )
 def test_stale_partition_count_shows_its_age(snapshot: Snapshot, text: str) -> None:
+    """The age is the time from the last count until now (1112). A 3 s old count is not stale."""
     progress = replace(STOPPING, snapshot=snapshot, health=Health.HEALTHY)
     lines = render(progress, now=1112, partitions=(0, 0, None))
     assert lines[PARTITION_LINE].endswith(f"  {text}")
 
 
 def test_partition_count_shows_its_age_before_the_first_check_of_a_wait() -> None:
+    """`WAITING` has no health result yet, so the count comes from before this wait."""
     progress = replace(WAITING, snapshot=Snapshot(at=1099, under_replicated=0))
     assert render(progress, now=1112, partitions=(0,))[PARTITION_LINE].endswith(
         "  all partitions in sync 13 s ago"
@@ -408,6 +418,7 @@ def test_partitions_are_not_shown_if_they_were_never_counted() -> None:
 
 
 def test_partition_count_of_the_current_wait_shows_no_age() -> None:
+    """The health result shows that this wait has made a check, so its count is the current one."""
     progress = replace(
         WAITING, snapshot=Snapshot(at=1099, under_replicated=42), health=Health.HEALTHY
     )

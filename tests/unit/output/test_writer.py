@@ -31,6 +31,7 @@ class BusyTickingSink(Sink):
 
 
 def test_ticks_continue_if_one_is_due_right_after_an_item() -> None:
+    """The sink mixes items with immediate ticks, and sets `done` on the first tick after 1 s."""
     sink = BusyTickingSink()
     sink.writer = Writer(sink)
     sink.writer.put("item")

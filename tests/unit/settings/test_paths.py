@@ -46,6 +46,7 @@ print(call_command("cat; exit 1", "", b"event", 60.0)[1])
 
 
 def test_keys_and_notifications_work_in_a_python_without_memfd_create(tmp_path):
+    """The script prints whether the key was loaded, and then a hook's output, "event"."""
     command = [
         sys.executable,
         "-c",

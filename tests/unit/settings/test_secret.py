@@ -30,7 +30,7 @@ def test_passwords_are_removed_from_the_environment_or_prompted_for() -> None:
 
     passwords = secrets.passwords(ask_ssh=True, ask_sudo=True)
     assert passwords.ssh.reveal() == "a"
-    assert passwords.sudo.reveal() == "sudo password: x"
+    assert passwords.sudo.reveal() == "sudo password: x"  # the fake terminal returns its prompt + x
     assert passwords.passphrase.reveal() == "b"
 
 
@@ -40,10 +40,11 @@ def test_empty_password_variable_is_treated_as_unset() -> None:
     assert secrets.passwords(ask_ssh=False, ask_sudo=False).sudo is None
 
     secrets = Secrets(environ={f"{PREFIX}JMX_PASSWORD": ""}, ask=echo_prompt_with("x"))
-    assert secrets.need("JMX_PASSWORD", prompt="JMX").reveal()
+    assert secrets.need("JMX_PASSWORD", prompt="JMX").reveal()  # not empty, so it was prompted for
 
 
 def test_password_accepted_by_one_host_survives_rejection_by_another() -> None:
+    """`refused_by` names a host only if the password is considered wrong."""
     trial = Trial()
     trial.end(host="a", is_right=True)
     trial.end(host="b", is_right=False)
@@ -74,6 +75,7 @@ def test_non_utf_8_password_is_rejected_and_not_shown() -> None:
     ):
         with pytest.raises(UsageError, match="the password is not valid UTF-8") as raised:
             Secrets(environ=environ, ask=ask).need("KEY_PASSPHRASE", prompt="SSH password")
+        # A chained Unicode error would carry the password.
         assert raised.value.__cause__ is None
         assert raised.value.__suppress_context__
         assert expected_source in str(raised.value)

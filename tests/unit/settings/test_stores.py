@@ -57,6 +57,7 @@ def tls_with(trusted_cas: Pem | None, key: Pem | None = None) -> Tls:
 
 @pytest.mark.parametrize("kind", ["jks", "p12"])
 def test_of_two_keys_the_one_from_a_trusted_ca_is_used(kind: str) -> None:
+    """The store has the keys client-a, signed by ca-a, and client-b, signed by ca-b."""
     path = STORES / f"two_keys.{kind}"
     ca_a = certificates_by_subject(key_store(STORES / "chain_only.p12"))["CN=ca-a"]
     ca_b = certificates_by_subject(trust_store(path))["CN=ca-b"]
@@ -76,10 +77,12 @@ def test_of_two_keys_the_one_from_a_trusted_ca_is_used(kind: str) -> None:
     ],
 )
 def test_trusted_entries_leave_the_issuer_of_a_key_untrusted(name: str, subjects: set[str]) -> None:
+    """ca-b is a trusted entry. ca-a is only in the chain of the key client-a, so it is left out."""
     assert set(certificates_by_subject(trust_store(STORES / name))) == subjects
 
 
 def test_a_keytool_store_without_trusted_entries_trusts_its_chain() -> None:
+    """The store has only the key client-a, whose chain includes ca-a."""
     assert set(certificates_by_subject(trust_store(STORES / "chain_only.p12"))) == {
         "CN=client-a",
         "CN=ca-a",
@@ -109,6 +112,7 @@ def test_an_openssl_store_trusts_the_cas_of_its_certfile(tmp_path: Path, count: 
 
 
 def test_a_pem_file_may_begin_with_a_dated_comment(tmp_path: Path) -> None:
+    """The leading "0" is the byte 0x30, with which a PKCS #12 file also begins."""
     ca = CertificateAuthority(tmp_path)
     client = ca.issue("client")
     for path in ca.file, client:
@@ -120,6 +124,7 @@ def test_a_pem_file_may_begin_with_a_dated_comment(tmp_path: Path) -> None:
 
 
 def test_a_store_may_be_a_pipe(tmp_path: Path) -> None:
+    """Both the PEM file and the PKCS #12 file contain one certificate."""
     for path in CertificateAuthority(tmp_path).file, STORES / "trust.p12":
         reader, writer = os.pipe()
         os.write(writer, path.read_bytes())

@@ -75,12 +75,15 @@ def test_mutual_tls_needs_only_a_ca_and_a_certificate(
         reason = read_metrics(port, client_tls(ca.file)).reason
 
     assert reading.metrics is not None, reading.reason
+
+    # The second client had no certificate.
     assert "require" in reason
     assert "a client certificate" in reason
     assert "--jmxproxy-cert" in reason
 
 
 def test_host_name_is_verified_through_an_ssh_tunnel(ca: CertificateAuthority) -> None:
+    """Like a tunnel, `connect` reaches the same server whichever host the client names."""
     with https_server(ca.issue("server", "127.0.0.1")) as port:
         connect = partial(socket.create_connection, ("127.0.0.1", port))
         access = MetricsAccess(
@@ -116,6 +119,7 @@ def test_passphrase_comes_from_a_variable_or_a_prompt(
     )
     assert prompts == expected_prompts
 
+    # A wrong passphrase is rejected without being shown.
     with pytest.raises(UsageError, match="the passphrase does not decrypt the key") as raised:
         load_tls(
             "--jmxproxy",
@@ -130,6 +134,7 @@ def test_passphrase_comes_from_a_variable_or_a_prompt(
 def test_explicit_ca_replaces_the_system_cas(
     ca: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """SSL_CERT_FILE makes the server's CA a system CA, so it is trusted by default."""
     monkeypatch.setenv("SSL_CERT_FILE", str(ca.file))
     other_ca = CertificateAuthority(ca.directory, "other")
     with https_server(ca.issue("server", "127.0.0.1")) as port:
@@ -293,6 +298,7 @@ def test_openssl_errors_are_explained(ca: CertificateAuthority) -> None:
 
 
 def test_an_expired_ca_is_named(tmp_path: Path) -> None:
+    """The test CA's common name is "kafka-rolling-restart lab", followed by the given name."""
     expired_ca = CertificateAuthority(tmp_path, "old", days=-1)
     with https_server(expired_ca.issue("server", "127.0.0.1")) as port:
         reason = read_metrics(port, client_tls(expired_ca.file)).reason
