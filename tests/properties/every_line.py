@@ -113,8 +113,8 @@ def runs_with_signal_at_each_line(
 def run_with_retries(schedule: Schedule, position: int) -> tuple[World, RunResult | None]:
     """Call `run_with_signal`, and retry if load on this machine delayed the run.
 
-    The final check of an interrupted run times out after 1 s of real time, regardless of the
-    simulated clock.
+    The final check of an interrupted run times out after `INTERRUPTED_FINAL_CHECK_S` of real time,
+    regardless of the simulated clock.
     """
     for _ in range(MAX_ATTEMPTS):
         began_at = time.monotonic()

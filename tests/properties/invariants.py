@@ -49,9 +49,8 @@ MAX_PING_AGE_S = 4.0
 # 8 s.
 MAX_PLACEMENT_AGE_S = MAX_PING_AGE_S + 8.0
 INSTANT_S = 0.001  # an event at the same time as a stop may be ordered just after the stop
-TOOL_SHUTDOWN_S = (
-    5.0  # the time to check the remaining nodes and release the lock before the tool exits
-)
+# The time to check the remaining nodes and release the lock before the tool exits.
+TOOL_SHUTDOWN_S = 5.0
 GUARD_WATCH_S = 100.0  # how long the guard monitors a new process
 # An old process must exit this soon after the run for the guard to have the broker back within 5
 # min of the end of the run.
@@ -60,12 +59,11 @@ EXIT_DETECTION_S = 45.0  # the time to detect that a process has exited, if ever
 # If the operator holds the run this shortly before a stop, the hold may apply only to the next
 # stop.
 HOLD_LATENCY_S = 1.0
-# A pause of the tool may age what a stop relies on by this much. After a longer one, the tool has
-# to repeat its checks.
+# The tool may be suspended for this long between its checks and a stop. After a longer suspension,
+# it has to repeat the checks.
 MAX_PAUSE_BEFORE_STOP_S = 15.0
-MAX_START_GAP_S = (
-    260.0  # the longest delay between two starts (240 s), plus the checks between them
-)
+# The longest delay between two starts (240 s), plus the checks between them.
+MAX_START_GAP_S = 260.0
 
 
 class SimulatedRun:
@@ -567,7 +565,7 @@ def may_get_status_command(run: SimulatedRun, server: Server) -> bool:
     node_check_s = 2 * server.behaviour.process_search_s + server.behaviour.response_time_s
     if server.last_disrupted_at >= run.result.at - final_check_s - node_check_s:
         return True
-    # The tool attended to the other stopped nodes after it last checked this one.
+    # This node may have died unnoticed while the tool was starting nodes stopped by accident.
     if run.world.also_stopped:
         return True
     # If a start has just failed, an earlier message already gives the start command.
@@ -653,7 +651,7 @@ def sends_no_start_while_old_process_is_visible(run: SimulatedRun) -> None:
         if "to bring back the node that was stopped by" in line
     ]
     for start in run.world.starts:
-        # The stop took down another node before it also took effect on this one.
+        # This start is exempt: it was sent to bring back another node that the stop took down.
         if any(f"broker {start.server.id} (" in line for line in undo_messages):
             continue
         stops = [stop for stop in run.world.stops if stop.server is start.server]
@@ -837,7 +835,9 @@ def reports_detectable_unclean_shutdowns(run: SimulatedRun) -> None:
         if gone_at is None or jvm is None or not stop.server.behaviour.is_process_visible:
             continue
         if stop.at + stop.server.behaviour.stop.duration_s >= gone_at:
-            continue  # the stop command occupies one connection, and the start needs the other
+            # No SSH connection is free to check the shutdown: the stop command still occupies one,
+            # and the start needs the other.
+            continue
         is_started = any(new_jvm.started_at <= gone_at for new_jvm in run.jvms_since(stop))
         if is_broker and not is_started and not jvm.wrote_clean_shutdown_file:
             lines = run.world.console.errors

@@ -59,18 +59,19 @@ class NewTopicAfterBatchChoice(Registry):
 
 
 def test_batch_is_chosen_again_if_a_new_topic_does_not_tolerate_it() -> None:
+    """Brokers 1 and 2 are chosen first. Then a topic appears with replicas only on those two."""
     world = World(
         replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT, pre_stop=TaskBehaviour(duration_s=1.0))
     )
     world.registry = NewTopicAfterBatchChoice(world)
 
     assert world.run().exit_code == 0
-    # Each task ran only once.
+    # Broker 2 moved to a later batch, but its pre-stop task was not repeated.
     assert world.tasks_done == [("pre-stop", broker_id) for broker_id in (1, 2, 3, 4)]
 
 
 def test_batch_keeps_the_brokers_that_a_new_topic_tolerates() -> None:
-    """The new topic has its only replicas on brokers 1 and 2, so broker 2 leaves the batch."""
+    """Brokers 1 to 4 are chosen. A topic then appears only on 1 and 2, so 2 leaves the batch."""
     world = World(
         replace(
             FOUR_BROKERS_IN_PAIRS,
@@ -91,7 +92,10 @@ def test_batch_keeps_the_brokers_that_a_new_topic_tolerates() -> None:
 def test_delayed_stop_of_every_node_on_a_host_leaves_none_down(
     effect_after_s: float, exits_after_s: float
 ) -> None:
-    """Brokers 1 to 3 share a machine, and the stop command for broker 1 stops all three."""
+    """Brokers 1 to 3 share a machine, and the stop command for broker 1 stops all three.
+
+    The first batch is brokers 1 and 4, because a batch takes only one broker from each machine.
+    """
     delayed_stop = CommandBehaviour(effect_after_s=effect_after_s, exits_after_s=exits_after_s)
     world = World(on_one_machine(BrokerBehaviour(stop=delayed_stop)))
 
@@ -162,7 +166,11 @@ EIGHT_BROKERS = (
 def test_stopped_neighbours_are_started_even_if_one_is_stuck(
     behaviours: tuple[BrokerBehaviour, ...], overrides: dict[str, Any], expected_down_ids: list[int]
 ) -> None:
-    """Brokers 1 to 3 share a machine, and the stop command for broker 1 stops all three."""
+    """Brokers 1 to 3 share a machine, and the stop command for broker 1 stops all three.
+
+    ``behaviours`` describes the first brokers, and the rest are healthy. The run always stops early
+    (exit code 4, or 5 if a broker stays down).
+    """
     schedule = on_one_machine(*behaviours, max_unavailable=1, unhealthy_time_limit_s=600.0)
     world = World(replace(schedule, **overrides))
 
@@ -178,6 +186,7 @@ def test_stopped_neighbours_are_started_even_if_one_is_stuck(
 @pytest.mark.parametrize("share_host_name", [True, False])
 @pytest.mark.parametrize("delay_s", [0.0, 3.0, 6.0, 9.0])
 def test_neighbour_is_started_despite_one_lost_query(delay_s: float, share_host_name: bool) -> None:
+    """Broker 1's stop also stops its neighbours, brokers 2 and 3, so the run stops early."""
     lost_query = Fault(FaultKind.HOST_QUERY_LOST, node_index=1, after_stop=1, delay_s=delay_s)
     schedule = on_one_machine(
         max_unavailable=1, plan_size=1, share_host_name=share_host_name, faults=(lost_query,)
@@ -190,6 +199,7 @@ def test_neighbour_is_started_despite_one_lost_query(delay_s: float, share_host_
 
 
 def test_neighbour_with_a_running_start_command_gets_no_second_start() -> None:
+    """Broker 1's stop also stops its neighbours, brokers 2 and 3. Broker 3's start hangs."""
     start_hangs = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=None),))
     behaviours = (HEALTHY_BROKER, BrokerBehaviour(log_recovery_s=60.0), start_hangs)
 
@@ -200,6 +210,7 @@ def test_neighbour_with_a_running_start_command_gets_no_second_start() -> None:
 
 
 def test_neighbours_are_started_though_the_quorum_went_down_with_them() -> None:
+    """Brokers 1 to 3 are the voters and share a machine. One stop command stops all three."""
     world = World(on_one_machine(max_unavailable=1, combined=True, share_host_name=False))
 
     result = world.run()
@@ -236,7 +247,11 @@ class NewTopicDuringHealthCheck(Registry):
 
 
 def test_no_health_check_runs_between_the_placement_request_and_the_stop() -> None:
-    """A topic on brokers 1 and 2 appears in the first health check after a placement request."""
+    """A health check after the placement request must be followed by another such request.
+
+    The brokers are slow, so the tool repeats its health check before it stops brokers 1 and 2.
+    During that check, a topic appears that has replicas only on those two brokers.
+    """
     slow_broker = BrokerBehaviour(response_time_s=0.9, process_search_s=8.0)
     world = World(replace(FOUR_BROKERS_IN_PAIRS, brokers=(slow_broker,) * 4, registry=KRAFT))
     world.registry = NewTopicDuringHealthCheck(world)
@@ -298,6 +313,7 @@ class DrainTaskThatFailsOnBroker2:
 
 
 def test_unstopped_broker_whose_pre_stop_tasks_ran_is_reported() -> None:
+    """Brokers 1 and 2 form a batch. Broker 1 is already drained when broker 2's task fails."""
     world = World(FOUR_BROKERS_IN_PAIRS)
     world.tasks = Tasks(pre_stop=[DrainTaskThatFailsOnBroker2()])
 
@@ -316,6 +332,7 @@ def test_failed_pre_stop_task_lists_no_other_broker_in_a_sequential_roll() -> No
 
 
 def test_frozen_broker_does_not_keep_the_rest_of_its_batch_down() -> None:
+    """Brokers 1 and 2 form the first batch, and broker 1 freezes."""
     schedule = replace(FOUR_BROKERS_IN_PAIRS, unhealthy_time_limit_s=600.0)
     baseline = SimulatedRun(schedule)
     freeze = Fault(FaultKind.FREEZES, node_index=0, after_stop=1, delay_s=0.5, duration_s=300.0)
@@ -351,7 +368,10 @@ def test_batching_at_most_doubles_the_downtime_of_brokers_with_slow_metrics() ->
 def test_neighbour_that_was_stopped_by_mistake_is_started(
     behaviour: BrokerBehaviour, time_limit_s: float, registry: str
 ) -> None:
-    """On Java 8, the host cannot detect that a broker is in a controlled shutdown."""
+    """The stop command for broker 1 stops another broker on its machine instead.
+
+    On Java 8, the host cannot detect that a broker is in a controlled shutdown.
+    """
     behaviours = (behaviour,) * 4
     schedule = on_one_machine(
         *behaviours, stops_nodes=OTHER_NODE, max_unavailable=1, unhealthy_time_limit_s=time_limit_s
@@ -380,6 +400,7 @@ class WorldWithForeignNode(World):
 def test_stopping_a_node_of_another_cluster_fails_the_run(
     stops_nodes: str, exit_code: int, stop_count: int, message_code: str
 ) -> None:
+    """Broker 1 shares its host with a node of another cluster."""
     behaviour = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=stops_nodes))
     world = WorldWithForeignNode(Schedule(brokers=(behaviour, HEALTHY_BROKER)))
 
@@ -389,6 +410,7 @@ def test_stopping_a_node_of_another_cluster_fails_the_run(
 
 
 def test_neighbours_that_also_went_down_are_reported_after_a_second_signal() -> None:
+    """Brokers 1 to 3 share the host n1, and the stop command for broker 1 stops all three."""
     signals = (Signal(after_stop=1, delay_s=1.0), Signal(after_stop=1, delay_s=5.0))
     world = World(
         on_one_machine(BrokerBehaviour(exits_after_s=20.0), max_unavailable=1, signals=signals)
@@ -401,6 +423,10 @@ def test_neighbours_that_also_went_down_are_reported_after_a_second_signal() -> 
 
 
 def test_postponed_neighbour_with_another_host_name_is_started() -> None:
+    """Brokers 1 to 3 share a machine under different host names, and one stop hits all three.
+
+    Broker 2 is left for a later batch, but goes down with broker 1 and has to be started too.
+    """
     world = World(on_one_machine(share_host_name=False))
     world.registry = NewTopicAfterBatchChoice(world)
 
@@ -424,6 +450,7 @@ def test_a_stop_that_does_not_reach_one_host_of_a_batch_is_tried_again(
 
 
 def test_skipped_broker_stays_skipped_when_another_stop_is_retried() -> None:
+    """In the first batch, broker 1 is restarted externally and broker 2's stop is refused once."""
     external_restart = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
     world = World(replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT, faults=(external_restart,)))
     refuse_stops(world, broker_id=2)
@@ -449,6 +476,10 @@ def test_marker_records_a_broker_that_went_down_after_its_restart(registry: str)
 
 
 def test_resume_command_omits_neighbours_outside_the_plan() -> None:
+    """Only broker 1 is planned, but its stop also stops brokers 2 and 3, which aborts the run.
+
+    The resume command lists ``progress.left``. Broker 1 is in it because of its post-start task.
+    """
     world = World(on_one_machine(max_unavailable=1, plan_size=1, post_start=TaskBehaviour()))
 
     result = world.run()

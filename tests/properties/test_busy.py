@@ -59,6 +59,7 @@ def test_large_metadata_on_a_slow_link_does_not_abort_the_run():
 
 @each_cluster_kind
 def test_first_stop_waits_for_a_catch_up_and_reports_its_progress(cluster_kind):
+    """When the run begins, broker 1 has the simulation's 14 GB backlog to fetch in 15 min."""
     load = BackgroundLoad(catch_up_s=900.0, behind_at_first=True, big_brokers=1)
 
     world, result = roll(cluster_kind, brokers=6, load=load, plan_size=1)
@@ -76,6 +77,8 @@ def restart_broker_1(partitions_at, **overrides):
 
 
 def test_blips_elsewhere_do_not_extend_the_wait_for_a_stuck_replica():
+    """Progress on another topic must not extend the time limit, which is 600 s."""
+
     def partitions_at(elapsed_s):
         # Every 300 s, broker 4 drops out of the ISR of another topic, and catches up within 25 s.
         blip_number, blip_age_s = divmod(elapsed_s, 300)
@@ -94,6 +97,8 @@ def test_blips_elsewhere_do_not_extend_the_wait_for_a_stuck_replica():
 
 
 def test_a_lag_that_grows_before_it_shrinks_is_waited_for():
+    """The catch-up takes 1260 s, about twice the time limit of 600 s."""
+
     def partitions_at(elapsed_s):
         growing_lag = 1000 + elapsed_s * 10_000
         shrinking_lag = 250 * (1260 - elapsed_s)  # reaches zero after 1260 s
@@ -111,6 +116,8 @@ def test_a_lag_that_grows_before_it_shrinks_is_waited_for():
 
 
 def test_accepted_flapping_partition_delays_a_stop_only_until_its_isr_is_full():
+    """The stop is due after about 110 s of checks, when broker 3 is out of the ISR until 155 s."""
+
     def partitions_at(elapsed_s):
         # Broker 3 rejoins the ISR after 55 s, 155 s and so on.
         is_lagging = 5 < elapsed_s % 100 < 55
@@ -125,6 +132,7 @@ def test_accepted_flapping_partition_delays_a_stop_only_until_its_isr_is_full():
 
 
 def test_long_catch_up_hits_the_time_limit_if_the_lag_cannot_be_read():
+    """Without offsets the tool sees no progress, so it does not extend the 600 s time limit."""
     load = BackgroundLoad(catch_up_s=900.0)
     world = World(replace(WORLDS["KRaft"], brokers=(BROKER,) * 4, background_load=load))
     world.registry.client.log_offsets = lambda *_args, **_kwargs: {}
@@ -135,9 +143,10 @@ def test_long_catch_up_hits_the_time_limit_if_the_lag_cannot_be_read():
 
 @each_cluster_kind
 def test_flapping_partition_aborts_the_run_and_suggests_isr_grace(cluster_kind):
+    """A follower of partition hot-0 briefly leaves the ISR once a minute."""
     world, result = roll(cluster_kind, brokers=6, load=FLAPPING, unhealthy_time_limit_s=120.0)
 
-    assert result.exit_code in (3, 4)
+    assert result.exit_code in (3, 4)  # the run gives up before or after its first stop
     (advice,) = [line for line in world.console.errors if "[isr-blips]" in line]
     assert "3 times (hot-0)" in advice
     assert "--isr-grace 60s" in advice
@@ -147,6 +156,7 @@ def test_flapping_partition_aborts_the_run_and_suggests_isr_grace(cluster_kind):
 @each_cluster_kind
 @pytest.mark.parametrize("option", [{"isr_grace_s": 60.0}, {"accepted_topics": ("hot",)}], ids=str)
 def test_all_brokers_of_a_flapping_partition_are_restarted(cluster_kind, option):
+    """The flapping partition belongs to the topic "hot", and has a replica on every broker."""
     world, result = roll(cluster_kind, brokers=3, load=FLAPPING, **option)
 
     assert result.exit_code == 0
@@ -167,6 +177,11 @@ def test_stops_that_rely_on_a_flapping_replica_get_one_warning(cluster_kind):
     ids=["keeps dropping out", "drops out rarely", "is restarted next"],
 )
 def test_a_broker_that_keeps_dropping_out_loses_its_grace(flapping_id, period_s, expected_stops):
+    """Each drop lasts 45 s, but --isr-grace does not cover a second drop within 120 s.
+
+    Broker 1 is exempt, because it is the one that is about to be restarted.
+    """
+
     def partitions_at(elapsed_s):
         out_of_sync = (flapping_id,) if 5 < elapsed_s % period_s < 50 else ()
         return [
@@ -182,6 +197,8 @@ def test_a_broker_that_keeps_dropping_out_loses_its_grace(flapping_id, period_s,
 
 
 def test_an_accepted_replica_that_drops_out_before_its_stop_is_not_waited_for():
+    """Broker 1 never rejoins the ISR, so a run that waited for it would time out."""
+
     def partitions_at(elapsed_s):
         return [
             BackgroundPartition(
@@ -195,6 +212,7 @@ def test_an_accepted_replica_that_drops_out_before_its_stop_is_not_waited_for():
 
 
 def test_isr_grace_applies_if_only_the_under_replicated_count_is_known():
+    """Without a usable listener, the tool has only the metrics, which list no partitions."""
     schedule = replace(WORLDS["ZooKeeper with JMXProxy"], has_usable_listener=False, plan_size=2)
     schedule = replace(schedule, brokers=(BROKER,) * 4, background_load=FLAPPING, isr_grace_s=60.0)
     world = World(schedule)
@@ -213,6 +231,7 @@ def test_isr_grace_applies_if_only_the_under_replicated_count_is_known():
 def test_isr_grace_covers_only_a_brief_and_harmless_dropout(
     lagging_indexes, duration_s, is_unhealthy
 ):
+    """Broker 1 (index 0) is the restarted one. Partitions have three replicas and min ISR 2."""
     faults = tuple(
         Fault(
             FaultKind.OUT_OF_SYNC,
@@ -295,10 +314,12 @@ def test_stop_that_does_not_reach_the_host_is_retried_until_the_time_limit():
         brokers=(BrokerBehaviour(),) * 3, registry=KRAFT, plan_size=1, unhealthy_time_limit_s=600.0
     )
 
+    # The host becomes reachable within the time limit.
     recovering_world = World(schedule)
     recovering_world.machines[0].refused_stops = 20
     assert recovering_world.run().exit_code == 0
 
+    # The host never becomes reachable.
     failing_world = World(schedule)
     failing_world.machines[0].refused_stops = FOREVER
     result = failing_world.run()

@@ -74,6 +74,11 @@ def test_canaries_and_the_window_decide_where_a_run_stops(
     stopped_ids: list[int],
     message_code: str,
 ) -> None:
+    """The plan has three brokers, and the first stop is due after 20 s of health checks.
+
+    A pre-stop task takes 1 s in QUICK_TASKS and 100 s in LONG_TASKS. Exit code 3 means that the run
+    was refused, and 4 that it stopped early.
+    """
     run = run_and_check_invariants(operator, schedule)
 
     ending = run.world.ending
@@ -116,7 +121,7 @@ def test_outage_during_the_canary_prompt_requires_a_full_streak() -> None:
     first_stop_at, second_stop_at, _ = (stop.at for stop in run.world.stops)
 
     assert run.result.exit_code == 0
-    assert second_stop_at - first_stop_at >= 1050 + STREAK_S
+    assert second_stop_at - first_stop_at >= freeze.delay_s + freeze.duration_s + STREAK_S
 
 
 @pytest.mark.parametrize(
@@ -155,7 +160,7 @@ def test_broker_with_broken_metrics_is_not_reported_as_down() -> None:
         replace(THREE_BROKERS, unhealthy_time_limit_s=60.0, faults=(metrics_outage,))
     )
 
-    assert run.result.exit_code == 4
+    assert run.result.exit_code == 4  # stopped early; 5 would mean that a broker may be down
     assert run.world.stopped_ids == [1, 2]
 
 
@@ -173,7 +178,7 @@ def test_crashed_broker_is_reported_as_down_although_zookeeper_becomes_unreachab
         replace(THREE_BROKERS, unhealthy_time_limit_s=60.0, faults=(crash, zookeeper_outage))
     )
 
-    assert run.result.exit_code == 5
+    assert run.result.exit_code == 5  # a broker may be down
 
 
 def test_failed_broker_is_still_reported_after_the_network_is_lost() -> None:
@@ -253,7 +258,7 @@ def test_report_has_brokers_and_a_resume_command_only_once_the_run_has_begun() -
     roll.choose(reversed(world.roll.plan))  # as the preflight does
 
     assert world.report_file.latest is None
-    roll.enter(Step.WAITING)
+    roll.enter(Step.WAITING)  # the run begins
     progress: Progress | None = world.report_file.latest
     assert progress is not None
     assert progress.resume == "resume 3,2,1"

@@ -42,6 +42,8 @@ def errors_with(world: World, code: str) -> list[str]:
 
 
 def test_catch_up_survives_a_burst_that_outlasts_the_time_limit():
+    """The burst sets the catch-up back by 200 s, and the time limit is 120 s."""
+
     def lag_after(seconds):
         burst = 20_000 if seconds > 100 else 0  # takes 200 s to replicate
         return 50_000 - 100 * seconds + burst
@@ -53,6 +55,7 @@ def test_catch_up_survives_a_burst_that_outlasts_the_time_limit():
 
 
 def test_the_wait_is_not_extended_after_the_maintenance_window():
+    """The catch-up would take 2000 s. Its progress extends the wait only within the window."""
     world = lagging_world(
         lag_after=lambda seconds: 2000 - seconds, operator=Operator(window_s=600.0)
     )
@@ -66,6 +69,7 @@ def test_the_wait_is_not_extended_after_the_maintenance_window():
 
 
 def test_a_short_catch_up_may_end_after_the_maintenance_window():
+    """The stop follows about 110 s of checks, so the 100 s catch-up outlasts the window."""
     world = lagging_world(
         lag_after=lambda seconds: 100 - seconds, operator=Operator(window_s=150.0)
     )
@@ -74,6 +78,8 @@ def test_a_short_catch_up_may_end_after_the_maintenance_window():
 
 @pytest.mark.parametrize(("hours", "expected_warnings"), [(2, 0), (4, 1)])
 def test_catch_up_that_would_take_many_hours_causes_one_warning(hours, expected_warnings):
+    """An estimate of over three hours gets a warning, which says how to remove the throttle."""
+
     def lag_after(seconds):
         # At one record per second the catch-up would take hours, but it completes after 600 s.
         return hours * 3600 - seconds if seconds < 600 else 0
@@ -99,6 +105,7 @@ def test_catch_up_that_only_starts_slowly_causes_no_warning():
 
 @pytest.mark.parametrize(("topic", "is_the_cause"), [("big", True), ("topic", False)])
 def test_final_error_blames_a_leftover_throttle_only_if_its_topic_lags(topic, is_the_cause):
+    """The lagging topic is "big"."""
     world = lagging_world(lag_after=lambda seconds: 1000 + 100 * seconds)
     world.registry.client.throttled = {topic: (FOLLOWER_THROTTLE,)}
 

@@ -63,6 +63,7 @@ def assert_stalled(world, result):
     ids=["default rule", "short streak", "plan of one broker"],
 )
 def test_lockout_never_reaches_a_second_broker(cluster_kind, overrides):
+    """A broker in ``locked_out`` rejects all clients once it has been restarted."""
     world = make_world(cluster_kind, locked_out=ALL_BROKERS, **overrides)
 
     assert_stalled(world, world.run())
@@ -83,6 +84,7 @@ def test_lockout_of_a_later_broker_stops_the_roll_there(cluster_kind):
 
 @each_cluster_kind
 def test_without_elections_a_lockout_stops_at_most_one_broker_later(cluster_kind):
+    """A lockout shows only once the broker leads again, and Kafka rebalances every 300 s."""
     world = make_world(cluster_kind, locked_out=ALL_BROKERS, elects_leaders=False)
 
     assert_stalled(world, world.run())
@@ -102,6 +104,7 @@ def test_lockout_goes_unnoticed_without_watch_clients():
 def test_healthy_roll_warns_only_about_a_broker_without_client_traffic(
     cluster_kind, elects_leaders
 ):
+    """Without elections, a restarted broker may lead nothing yet, and so receive no writes."""
     world = make_world(cluster_kind, elects_leaders=elects_leaders, plan_size=2)
 
     assert world.run().exit_code == 0
@@ -138,6 +141,8 @@ def test_simulated_offsets_take_round_trips_and_need_a_running_broker(is_paused)
 
     assert source.high_watermarks(1, world.clients.logs, timeout=5.0)
     assert world.clock.now() - began_at >= 0.2
+
+    # The same request fails once the broker is paused or down.
     broker = world.servers[0]
     if is_paused:
         broker.freeze(seconds=8.0)
@@ -165,6 +170,7 @@ def test_lagging_consumer_group_causes_no_hold_and_no_warning():
 
 
 def test_a_few_records_on_the_restarted_leader_are_treated_as_resumed_traffic():
+    """If the three records were ignored, the run would warn about stalled or missing writes."""
     world = make_world("KRaft", plan_size=1)
     world.clients._producers = ()
     logs = [log for topic in ("a", "b") for log in world.clients.add_topic(topic, partitions=4)]
@@ -265,6 +271,10 @@ def test_brokers_without_any_writes_cause_a_warning_even_with_quiet():
 def test_signal_before_clients_return_warns_and_keeps_the_broker_in_the_resume_command(
     after_stop_s, is_recorded
 ):
+    """The signal arrives while broker 1 is down, has just become a leader, or has led a while.
+
+    Only in the last case have writes been missing long enough (15 s) to record a lockout.
+    """
     world = make_world(
         "KRaft", locked_out=ALL_BROKERS, signals=(Signal(after_stop=1, delay_s=after_stop_s),)
     )
@@ -293,7 +303,7 @@ def lock_consumers_out_of_broker_1(world):
         def work(second, group=group, original_work=group.work):
             if was_restarted(world, broker_id=1):
                 for log in (*group._logs, group.offsets_log):
-                    # The producers have already written in this second.
+                    # This affects only consumers, because producers run first in each second.
                     if log.leader == 1:
                         log.is_reachable = False
             original_work(second)
@@ -309,6 +319,10 @@ def lock_consumers_out_of_broker_1(world):
 def test_signal_records_an_undecided_stall_although_writes_were_seen(
     set_up_clients, locked_out, after_stop_s
 ):
+    """Some clients still write through broker 1, but others have stalled since its restart.
+
+    At the signal, the stall is "undecided": it is still too short to hold the roll.
+    """
     world = make_world(
         "KRaft", locked_out=locked_out, signals=(Signal(after_stop=1, delay_s=after_stop_s),)
     )
@@ -325,6 +339,7 @@ def test_signal_records_an_undecided_stall_although_writes_were_seen(
 
 
 def test_hold_is_printed_with_quiet_and_the_final_message_gives_the_stop_command():
+    """By the time of the signal, broker 1's clients have stalled long enough to hold the roll."""
     world = make_world(
         "KRaft", locked_out=ALL_BROKERS, signals=(Signal(after_stop=1, delay_s=130.0),)
     )
@@ -349,6 +364,10 @@ def test_lockouts_of_one_batch_are_all_recorded():
 
 
 def test_signal_records_no_lockout_until_a_second_offset_reading_confirms_the_stall():
+    """No client is locked out, but offsets were read only once after broker 1 became a leader.
+
+    A single reading cannot show any writes, so the traffic only appears to have stalled.
+    """
     world = make_world(
         "KRaft",
         check_interval_s=30.0,
@@ -364,6 +383,7 @@ def test_signal_records_no_lockout_until_a_second_offset_reading_confirms_the_st
 
 
 def test_resume_command_omits_a_broker_whose_clients_returned_before_the_signal():
+    """At the signal, broker 1 serves clients again, but its health checks are not finished."""
     world = make_world("KRaft", signals=(Signal(after_stop=1, delay_s=120.0),))
 
     assert world.run().exit_code == 143
@@ -375,6 +395,7 @@ def test_resume_command_omits_a_broker_whose_clients_returned_before_the_signal(
 
 
 def test_lockout_is_recorded_and_the_resume_command_includes_its_broker():
+    """Broker 2 rejects clients after its restart. "orders" is the busiest simulated topic."""
     world = make_world("KRaft", locked_out=(2,))
 
     result = world.run()
@@ -417,6 +438,10 @@ def world_with_lockout_of_broker_2(
 
 @pytest.mark.parametrize("groups", [(), ("shipping", "analytics")], ids=["topics", "groups"])
 def test_later_run_stops_only_the_stalled_broker(groups):
+    """An earlier run recorded stalled topics or consumer groups on broker 2.
+
+    All four brokers are planned. Only broker 2 may be restarted, because that could be the fix.
+    """
     world = world_with_lockout_of_broker_2(is_fixed=False, groups=groups)
 
     assert_stalled(world, world.run())
@@ -435,6 +460,7 @@ def test_later_run_without_the_stalled_broker_stops_none():
 
 @pytest.mark.parametrize("groups", [(), ("shipping", "analytics")], ids=["topics", "groups"])
 def test_later_run_finishes_after_the_fix_and_clears_the_record(groups):
+    """The stalled broker 2 is moved to the front of the plan."""
     world = world_with_lockout_of_broker_2(is_fixed=True, plan=(1, 2), groups=groups)
 
     assert world.run().exit_code == 0
@@ -443,6 +469,7 @@ def test_later_run_finishes_after_the_fix_and_clears_the_record(groups):
 
 
 def test_expired_lockout_is_cleared_and_does_not_block_the_run():
+    """A recorded lockout expires after three days."""
     world = world_with_lockout_of_broker_2(is_fixed=False, plan=(3,), age=timedelta(days=4))
 
     assert world.run().exit_code == 0
@@ -455,6 +482,10 @@ def test_expired_lockout_is_cleared_and_does_not_block_the_run():
     ids=["only another broker", "only the stalled broker", "both brokers"],
 )
 def test_ignored_lockout_is_kept_unless_the_roll_finishes(plan, is_kept):
+    """--ignore-clients matches both topics of the lockout, "orders" and "clicks".
+
+    The roll is treated as finished only if it restarted the stalled broker along with others.
+    """
     world = world_with_lockout_of_broker_2(is_fixed=False, plan=plan, ignored=["orders", "cl*"])
 
     assert world.run().exit_code == 0
@@ -488,6 +519,7 @@ def test_empty_plan_neither_waits_for_a_lockout_nor_clears_it():
 
 
 def test_stalled_broker_that_leads_nothing_is_not_blamed_again():
+    """Broker 1 leads the only partition of the stalled topic, so no write can reach broker 2."""
     world = world_with_lockout_of_broker_2(is_fixed=True, plan=(3,), topics=("ledger",))
     (log,) = world.clients.add_topic("ledger", partitions=1)
     log.replicas = (1, 2)
@@ -511,6 +543,10 @@ def test_stalled_broker_that_leads_nothing_is_not_blamed_again():
     ids=["topic", "most topics", "group", "broker"],
 )
 def test_lockout_is_cleared_at_once_if_its_topic_group_or_broker_is_gone(lockout_fields):
+    """The cluster has "orders", but no topic "deleted" or "also-deleted", and no broker 9.
+
+    The group "idle" has no committed offsets, like a deleted group.
+    """
     world = world_with_lockout_of_broker_2(is_fixed=True, plan=(3,), **lockout_fields)
     group = world.clients.add_group("idle", topic="orders", commit_s=5)
     group.committed = {}
@@ -518,6 +554,7 @@ def test_lockout_is_cleared_at_once_if_its_topic_group_or_broker_is_gone(lockout
 
     assert world.run().exit_code == 0
     assert not world.roll.marker.lockouts
+    # The stop waited for the usual health checks, but not for the 120 s time limit.
     assert world.stops[0].at - world.began < world.roll.rule.streak_s + 60
 
 
@@ -536,6 +573,7 @@ def test_unreadable_offsets_are_not_blamed_on_the_broker(request_name, groups):
 
 
 def test_deleted_topic_does_not_end_the_lockout_of_the_others():
+    """The topic "deleted" does not exist, but "orders" does, and its clients are still stalled."""
     world = world_with_lockout_of_broker_2(is_fixed=False, plan=(3,), topics=("deleted", "orders"))
 
     assert world.run().exit_code == 3
@@ -544,6 +582,7 @@ def test_deleted_topic_does_not_end_the_lockout_of_the_others():
 
 
 def test_lockout_is_kept_while_its_broker_is_stopped():
+    """Broker 2 is absent but still a preferred leader, so it is not treated as removed."""
     world = world_with_lockout_of_broker_2(is_fixed=False, plan=(3,))
     original_observe = world.registry.observe
 
@@ -558,7 +597,11 @@ def test_lockout_is_kept_while_its_broker_is_stopped():
     assert world.roll.marker.lockouts
 
 
-def test_recorded_group_is_found_although_its_first_reads_fail():
+def test_lockout_of_a_group_ends_although_its_first_offset_reads_fail():
+    """An earlier run recorded the consumer group "shipping" as stalled. It has since recovered.
+
+    This run can succeed only if it retries the failed reads and sees the group's new commits.
+    """
     world = world_with_lockout_of_broker_2(is_fixed=True, plan=(3,), groups=("shipping",))
     source = world.registry.offset_source()
     original_committed = source.committed
@@ -576,6 +619,7 @@ def test_recorded_group_is_found_although_its_first_reads_fail():
 
 
 def test_missing_describe_acl_on_a_group_is_reported_without_waiting():
+    """Waiting for the stalled group would add at least the time limit of 120 s to the run."""
     world = world_with_lockout_of_broker_2(is_fixed=True, plan=(3,), groups=("shipping",))
     source = world.registry.offset_source()
     source.committed = raising(RegistryDenied("denied"))

@@ -42,7 +42,10 @@ def test_stop_does_not_rely_on_a_broker_that_has_just_died() -> None:
 
 
 def test_stop_does_not_rely_on_stale_metadata_from_a_fenced_broker() -> None:
-    """When a frozen broker resumes, it responds at once with stale metadata and appears healthy."""
+    """When a frozen broker resumes, it responds at once with stale metadata and appears healthy.
+
+    Broker 1 freezes just before the third stop, for long enough to be fenced (over 9 s).
+    """
     schedule = Schedule(
         brokers=(BrokerBehaviour(),) * 3, registry=KRAFT, unhealthy_time_limit_s=150.0
     )
@@ -128,7 +131,11 @@ class RegistryWithPlacementTimeouts(Registry):
 def test_gate_check_for_the_controller_does_not_delay_other_starts(
     placement_times_out: bool,
 ) -> None:
-    """The last batch consists of broker 4 and broker 1, which is the active controller."""
+    """The last batch consists of broker 4 and broker 1, which is the active controller.
+
+    Broker 4 is stopped first, and the placement is then read again for the controller. If that
+    request times out, the controller moves to a later batch, so broker 4 is not kept down.
+    """
     world = World(SIX_BROKERS_THREE_VOTERS)
     if placement_times_out:
         world.registry = RegistryWithPlacementTimeouts(world)

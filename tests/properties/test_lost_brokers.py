@@ -97,7 +97,10 @@ def test_brokers_on_one_machine_are_never_batched_even_with_different_host_names
 def test_the_guard_stays_until_the_broker_has_joined_the_cluster(
     outage_delay_s, registration_timeout_s
 ):
-    """Kafka exits if it cannot register within initial.broker.registration.timeout.ms."""
+    """Kafka exits if it cannot register within initial.broker.registration.timeout.ms.
+
+    The quorum outage outlasts the run, so only the guard on the host can start the broker again.
+    """
     outage = Fault(FaultKind.QUORUM_LOST, after_stop=1, delay_s=outage_delay_s, duration_s=900.0)
     world = World(
         Schedule(
@@ -141,6 +144,7 @@ def test_broker_is_started_after_openrc_times_out_on_stopping_it(cluster):
 
 @pytest.mark.parametrize("uses_exporters", [False, True])
 def test_a_broker_whose_metrics_never_come_back_is_not_reported_as_down(uses_exporters):
+    """Broker 1 of 2 loses its metrics during its restart, so only broker 2 is left to resume."""
     metrics_outage = Fault(FaultKind.PROXY_DOWN, after_stop=1, delay_s=2.0, duration_s=FOREVER)
     world = World(Schedule(uses_exporters=uses_exporters, faults=(metrics_outage,)))
 

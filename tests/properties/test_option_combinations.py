@@ -52,6 +52,11 @@ BATCHES_BY_RACK = [[1, 4], [2, 5], [3, 6]]
 def test_batches_contain_only_the_selected_brokers_in_order(
     arguments: str, expected_batches: list[list[int]]
 ) -> None:
+    """The racks are {1, 4}, {2, 5} and {3, 6}, and a batch prefers brokers of one rack.
+
+    Adjacent ids (including 6 and 1) share a partition, so they are never in the same batch. The
+    higher a broker's id, the older its process.
+    """
     world = CliWorld(SIX_BROKERS)
 
     assert world.run_cli(*MAX_UNAVAILABLE_2, *arguments.split()).exit_code == 0
@@ -60,6 +65,7 @@ def test_batches_contain_only_the_selected_brokers_in_order(
 
 
 def test_brokers_that_were_restarted_before_are_in_no_batch() -> None:
+    """Adjacent ids share a partition, so the remaining brokers pair up as 2, 4 and 3, 6."""
     world = CliWorld(SIX_BROKERS)
     world.restart_by_hand(1, 5)
 
@@ -68,7 +74,10 @@ def test_brokers_that_were_restarted_before_are_in_no_batch() -> None:
 
 
 def test_batches_follow_the_canary_in_the_same_or_a_resumed_run() -> None:
+    """The batches follow the racks {1, 4}, {2, 5} and {3, 6}, but the canary goes alone."""
     arguments = (*MAX_UNAVAILABLE_2, "--canary", "1")
+
+    # The operator confirms after the canary, so the same run continues.
     interactive_world = CliWorld(replace(SIX_BROKERS, operator=Operator(confirms=True)))
 
     assert interactive_world.run_cli(*arguments).exit_code == 0
@@ -78,6 +87,7 @@ def test_batches_follow_the_canary_in_the_same_or_a_resumed_run() -> None:
         == [[1], [2, 5], [3, 6], [4]]
     )
 
+    # A run that cannot prompt stops after the canary, and the resume command continues.
     unattended_world = CliWorld(replace(SIX_BROKERS, operator=Operator(confirms=None)))
     assert unattended_world.run_cli(*arguments).exit_code == 4
     assert unattended_world.stopped_batches() == [[1]]
@@ -86,6 +96,11 @@ def test_batches_follow_the_canary_in_the_same_or_a_resumed_run() -> None:
 
 
 def test_resume_command_keeps_the_batch_order_and_restarts_no_broker_twice() -> None:
+    """The racks are {1, 4}, {2, 5} and {3, 6}. The signal stops the run after one batch.
+
+    Broker 3 is then restarted manually, which leaves 6, 1 and 4. Brokers 6 and 1 share a partition,
+    so broker 6 is paired with broker 4.
+    """
     world = CliWorld(replace(SIX_BROKERS, signals=(Signal(after_stop=2, delay_s=1.0),)))
 
     assert (
@@ -99,6 +114,7 @@ def test_resume_command_keeps_the_batch_order_and_restarts_no_broker_twice() -> 
 
 
 def test_resumed_run_continues_in_batches_after_a_failed_start() -> None:
+    """The batches are the racks {1, 4}, {2, 5} and {3, 6}. Broker 4 fails to start."""
     behaviours = (*SIX_BROKERS.brokers[:3], NEVER_STARTS, *SIX_BROKERS.brokers[4:])
     world = CliWorld(replace(SIX_BROKERS, brokers=behaviours))
 
@@ -155,7 +171,7 @@ def test_a_reboot_is_refused_on_a_host_with_several_nodes() -> None:
         world.run_cli("--reboot", *PER_NODE_COMMANDS)
 
     assert "--reboot on the host of broker 1 (n1) would also stop broker 2 (n1)" in world.output
-    assert world.output.count("[several-brokers-on-one-host]") == 2
+    assert world.output.count("[several-brokers-on-one-host]") == 2  # once for each of the two
 
 
 @pytest.mark.parametrize("arguments", [("--metrics", "none"), ()], ids=["no metrics", "default"])
@@ -181,7 +197,7 @@ def test_run_is_refused_while_the_stop_command_of_a_killed_run_is_running(lock_h
     kill = Signal(after_stop=1, delay_s=5.0, kill=True)
     behaviours = (slow_stop, *SIX_BROKERS.brokers[1:])
     world = CliWorld(replace(SIX_BROKERS, brokers=behaviours, signals=(kill,)))
-    assert world.run_cli("--broker-ids", "1").exit_code is None
+    assert world.run_cli("--broker-ids", "1").exit_code is None  # the run was killed
     world.registry.other_run = lock_holder
 
     with pytest.raises(Refused) as refusal:
@@ -193,6 +209,7 @@ def test_run_is_refused_while_the_stop_command_of_a_killed_run_is_running(lock_h
 
 
 def test_guard_starts_an_unplanned_neighbour_with_another_host_name() -> None:
+    """Broker 1's stop also stops broker 2. The run is killed, so only the guard can start them."""
     stops_both = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES))
     behaviours = (stops_both, BrokerBehaviour(exits_after_s=30.0), *SIX_BROKERS.brokers[2:])
     signals = (Signal(after_stop=1, delay_s=2.0, kill=True),)
@@ -210,6 +227,7 @@ def test_guard_starts_an_unplanned_neighbour_with_another_host_name() -> None:
 
 
 def test_a_completed_upgrade_is_not_repeated_for_a_neighbour_that_was_stopped_again() -> None:
+    """Broker 2's stop also stops the upgraded broker 1, which the resume command must not list."""
     behaviours = (
         BrokerBehaviour(),
         BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES)),
@@ -228,7 +246,11 @@ def test_a_completed_upgrade_is_not_repeated_for_a_neighbour_that_was_stopped_ag
 def test_controller_failure_on_its_own_host_is_not_blamed_on_this_run(
     kind: FaultKind, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Before Kafka 3.9, DescribeQuorum does not return the controllers' endpoints."""
+    """A dedicated controller fails right after a broker's stop. Blaming the stop would abort.
+
+    The tool does not know the controller's host here, because DescribeQuorum returns no endpoints
+    before Kafka 3.9.
+    """
     original_describe = Controllers.describe
     monkeypatch.setattr(
         Controllers, "describe", lambda self: replace(original_describe(self), hosts=(), ports=())

@@ -77,6 +77,7 @@ def run_with_external_start(start: Fault) -> SimulatedRun:
     ids=["the broker is running", "the start is never sent"],
 )
 def test_abort_is_not_allowed_after_an_external_start_that_launches_nothing(start: Fault) -> None:
+    """Only broker 1 is planned, so broker 2 (index 1) stays up and there is no second stop."""
     run = run_with_external_start(start)
 
     assert run.result.exit_code == 0
@@ -103,6 +104,11 @@ def test_roll_without_faults_is_never_under_min_isr() -> None:
 def test_time_with_two_replicas_out_of_sync_is_measured_as_under_min_isr(
     is_background: bool,
 ) -> None:
+    """Broker 1 is out of sync for 60 s, and broker 2 for the first 20 s of that time.
+
+    With three replicas and min ISR 2, only those 20 s are under min ISR. Broker 2 lags either in a
+    partition of the background load or in the simulation's main partition.
+    """
     world = World(THREE_BROKERS)
     if is_background:
         world.background.at = lambda moment: [  # type: ignore[method-assign]

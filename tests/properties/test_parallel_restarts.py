@@ -34,6 +34,7 @@ CONTROLLER_ID = 1  # the active controller when a simulated run begins
 def test_a_post_start_task_that_fails_for_one_broker_is_run_for_the_others(
     failing_hosts: set[str], expected_hosts: list[str], resume_ids: str
 ) -> None:
+    """Brokers 1 to 4 form the first batch. The run stops after it, which leaves 5 and 6."""
     completed_hosts = []
 
     class Undrain:
@@ -111,6 +112,7 @@ def stop_times_by_broker(run: SimulatedRun) -> dict[int, float]:
 
 
 def test_the_controller_is_stopped_once_the_others_of_its_batch_have_left() -> None:
+    """Broker 1 is the controller. Brokers 2 and 3, the rest of its batch, take 2 s to leave."""
     slow_to_unregister = BrokerBehaviour(unregisters_after_s=2.0)
 
     run = SimulatedRun(
@@ -128,6 +130,10 @@ def test_the_controller_is_stopped_once_the_others_of_its_batch_have_left() -> N
 
 
 def test_controller_waits_only_a_few_seconds_for_a_slow_batch() -> None:
+    """The controller, broker 1, does not wait the 30 s that broker 2 takes to leave.
+
+    Its stop must be sent within 8 s of the last lock check, or the lock could have expired.
+    """
     run = SimulatedRun(
         replace(
             FOUR_BROKERS_IN_PAIRS,
@@ -147,6 +153,7 @@ def test_controller_waits_only_a_few_seconds_for_a_slow_batch() -> None:
 
 
 def test_controller_left_alone_in_its_batch_is_stopped_without_waiting() -> None:
+    """Broker 2, the controller's partner, is skipped. The lock is checked right before a batch."""
     external_restart = Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=1)
 
     run = SimulatedRun(replace(FOUR_BROKERS_IN_PAIRS, faults=(external_restart,)))
@@ -168,6 +175,10 @@ def test_controller_left_alone_in_its_batch_is_stopped_without_waiting() -> None
 def test_the_controller_of_a_batch_is_not_stopped_once_the_run_has_to_end(
     overrides: dict[str, Any], expected_reasons: list[str]
 ) -> None:
+    """The window closes, or the signal arrives, while broker 2 is leaving the cluster.
+
+    The controller, broker 1, is in the same batch and would be stopped next.
+    """
     behaviours = (
         HEALTHY_BROKER,
         BrokerBehaviour(unregisters_after_s=3.0),
@@ -183,6 +194,7 @@ def test_the_controller_of_a_batch_is_not_stopped_once_the_run_has_to_end(
 
 
 def test_unstopped_controller_is_not_reported_down_after_a_second_signal() -> None:
+    """Both signals arrive while the controller, broker 1, waits for broker 2 to leave first."""
     slow_to_unregister = BrokerBehaviour(unregisters_after_s=5.0)
     two_signals = (Signal(after_stop=1, delay_s=0.5), Signal(after_stop=1, delay_s=2.0))
 
@@ -200,6 +212,7 @@ def test_unstopped_controller_is_not_reported_down_after_a_second_signal() -> No
 
 
 def test_the_controller_of_a_batch_is_not_stopped_once_the_stop_of_another_has_failed() -> None:
+    """The controller, broker 1, is in a batch with broker 2 and would be stopped after it."""
     world = World(FOUR_BROKERS_IN_PAIRS)
     refuse_stops(world, broker_id=2, times=99)
 
@@ -332,6 +345,10 @@ class ReportThatRaisesOnStart(Report):
 def test_after_a_bug_all_stopped_brokers_are_started_independently(
     failing_brokers: tuple[str, ...],
 ) -> None:
+    """Logging a start raises an exception (exit code 1) while brokers 1 and 2 are down.
+
+    Broker 1 never starts, which must not delay the start of broker 2.
+    """
     world = World(
         replace(
             FOUR_BROKERS_IN_PAIRS,

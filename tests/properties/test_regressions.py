@@ -356,7 +356,7 @@ OUTCOME_CASES = {
             combined=True,
         ),
         exit_code=0,
-        stopped_ids=[3, 2],  # by then, node 2 is the quorum leader
+        stopped_ids=[3, 2],  # node 2 goes last, because it became the leader after the crash
     ),
     "broker that another user is stopping is skipped": OutcomeCase(
         STOPPED_EXTERNALLY, exit_code=0, stopped_ids=[2]
@@ -1071,6 +1071,7 @@ def test_nothing_is_stopped_while_the_fault_lasts(schedule: Schedule) -> None:
 
 
 def test_lost_start_is_retried_during_a_quorum_outage() -> None:
+    """Only broker 1 is stopped before the outage, so any further start is a retry for it."""
     outage = Fault(FaultKind.QUORUM_LOST, after_stop=1, delay_s=3.0, duration_s=3000.0)
     behaviours = (FIRST_START_HAS_NO_EFFECT, BrokerBehaviour(), BrokerBehaviour())
 
@@ -1087,6 +1088,7 @@ def test_lost_start_is_retried_during_a_quorum_outage() -> None:
 def test_crash_loop_is_given_up_early_only_for_a_permanent_error(
     registry: str, restarts_on_crash: bool, logged_error: str
 ) -> None:
+    """A ``logged_error`` is permanent. Without one, the tool waits for the full time limit."""
     behaviour = BrokerBehaviour(
         crashes_after_s=(2.0,) * 400, restarts_on_crash=restarts_on_crash, logged_error=logged_error
     )
@@ -1105,12 +1107,13 @@ def test_crash_loop_is_given_up_early_only_for_a_permanent_error(
         assert elapsed_s < 60
     else:
         assert elapsed_s >= 600
-    if restarts_on_crash:
+    if restarts_on_crash:  # the supervisor relaunches the broker, so the tool does not retry
         assert len(run.world.starts) == 1
 
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
 def test_slow_marker_write_does_not_allow_a_stop_on_a_stale_check(registry: str) -> None:
+    """The 20 s write makes the health check too old (over 15 s), so it has to be repeated."""
     run = SimulatedRun(Schedule(registry=registry, marker_write_s=20.0))
 
     assert run.result.exit_code == 0
@@ -1121,7 +1124,10 @@ def test_slow_marker_write_does_not_allow_a_stop_on_a_stale_check(registry: str)
 
 
 def test_external_stop_since_the_last_check_blocks_the_next_stop() -> None:
-    """ZooKeeper shows the external stop at once, so the gate need not read all metrics again."""
+    """Another user stops broker 3 after the last health check, during the slow marker write.
+
+    ZooKeeper shows that stop at once, so the tool can detect it without reading the metrics again.
+    """
     external_restart = Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=2, delay_s=6.0)
     behaviours = (BrokerBehaviour(), BrokerBehaviour(), BrokerBehaviour(exits_after_s=30.0))
 
@@ -1145,7 +1151,10 @@ def test_external_stop_since_the_last_check_blocks_the_next_stop() -> None:
 def test_a_broker_that_died_since_the_last_check_holds_up_the_next_stop(
     uses_exporters: bool,
 ) -> None:
-    """The dead broker stays registered in ZooKeeper for 18 s, and the tool cannot ping it."""
+    """Broker 3 crashes after the last health check, during the slow marker write.
+
+    It stays registered in ZooKeeper for 18 s, and the tool cannot ping it.
+    """
     crash = Fault(FaultKind.CRASHES, node_index=2, delay_s=6.0)
     behaviours = (HEALTHY_BROKER, HEALTHY_BROKER, BrokerBehaviour(restarts_on_crash=True))
     schedule = Schedule(
@@ -1212,7 +1221,10 @@ def test_a_broker_that_died_while_slow_metrics_were_read_holds_up_the_stop() -> 
 
 
 def test_flapping_broker_blocks_a_batch_until_a_full_streak() -> None:
-    """The broker's heap is full, so it repeatedly pauses for 8 s and runs for 1.5 s."""
+    """Broker 1's heap is full, so it repeatedly pauses for 8 s and runs for 1.5 s.
+
+    A new streak of four checks takes 30 s, so the next batch cannot begin before the fourth pause.
+    """
     schedule = kraft_schedule(
         brokers=(HEALTHY_BROKER,) * 6,
         unhealthy_time_limit_s=400.0,
@@ -1295,7 +1307,11 @@ def test_nothing_is_stopped_while_the_heap_of_a_broker_is_full(registry: str) ->
     ids=["after the controllers were restarted", "during a migration"],
 )
 def test_stop_does_not_rely_on_a_broker_that_froze_just_before(schedule: Schedule) -> None:
-    """The broker responds again by the second request, but its replicas have left the ISR."""
+    """A broker freezes for 10 s during the checks right before another broker's stop.
+
+    It then responds again, but its replicas have left the ISR. A stop that relied on those replicas
+    would break the `keeps_min_isr` invariant.
+    """
     schedule = replace(schedule, unhealthy_time_limit_s=150.0, max_unavailable=2, election_s=1.0)
 
     run = SimulatedRun(schedule)
@@ -1304,7 +1320,10 @@ def test_stop_does_not_rely_on_a_broker_that_froze_just_before(schedule: Schedul
 
 
 def test_a_broken_connection_starts_no_broker_in_the_middle_of_a_task() -> None:
-    """The task runs on the tool's machine, so no process on the broker's host reveals it."""
+    """The guard on the host must not start the broker before the 900 s task has finished.
+
+    The task runs on the tool's machine, so the guard cannot see that it is still running.
+    """
     ssh_cut = Fault(FaultKind.SSH_CUT, node_index=None, after_stop=1, delay_s=60.0)
     schedule = Schedule(
         brokers=(HEALTHY_BROKER,) * 3,
@@ -1331,8 +1350,8 @@ def test_laptop_that_sleeps_during_a_restart_leaves_no_broker_down(
 ) -> None:
     """The laptop loses the lock, and its network returns 30 s after it wakes up.
 
-    If only the rest of the active controller's batch has been stopped by then, the controller is
-    left for another run.
+    The run may stop early (exit code 4): if the laptop falls asleep before the active controller is
+    stopped with the rest of its batch, the controller is left for another run.
     """
     asleep_s = 900.0
     offline_s = 930.0
@@ -1386,7 +1405,10 @@ def test_a_roll_finishes_if_the_laptop_sleeps_during_the_checks_before_a_stop(
 def test_broker_that_crashes_during_a_slow_lock_check_blocks_the_stop(
     delays_by_check: dict[int, float],
 ) -> None:
-    """The broker that crashes is the lock's coordinator, so its failure delays a lock check."""
+    """Broker 3, the lock's coordinator, crashes during a 15 s lock check before the first stop.
+
+    ``delays_by_check`` maps the sequence number of a lock check to its delay in seconds.
+    """
     world = World(Schedule(brokers=(HEALTHY_BROKER,) * 3, registry=KRAFT))
     world.lock.release()
     world.lock = LockWithCrashingCoordinator(world, delays_by_check)
@@ -1452,7 +1474,7 @@ def test_guard_starts_the_broker_if_the_run_is_killed_during_its_task(task: Task
     run = SimulatedRun(Schedule(plan_size=1, post_stop=task, signals=(kill,)))
 
     assert run.result.eventually_up == {1, 2}
-    assert run.world.starts == []
+    assert run.world.starts == []  # the tool sent no start, so the guard must have
 
 
 def test_a_broker_that_stops_for_20_minutes_is_started_though_the_run_was_killed() -> None:
@@ -1513,7 +1535,10 @@ def test_unreachable_registry_is_not_reported_as_an_externally_stopped_broker() 
 def test_crash_loop_that_began_between_checks_blocks_the_next_stop(
     pre_stop: TaskBehaviour | None, faults: tuple[Fault, ...], crash_delay_s: float
 ) -> None:
-    """The crashing broker is up and in sync for most of each minute."""
+    """Broker 3 begins to crash every minute while the run is delayed before broker 2's stop.
+
+    Broker 3 is in sync for most of each minute, so a single check after the delay could miss that.
+    """
     crash_loop = BrokerBehaviour(crashes_after_s=(60.0,) * 200, restarts_on_crash=True)
     schedule = Schedule(
         brokers=(HEALTHY_BROKER, HEALTHY_BROKER, crash_loop),
@@ -1530,7 +1555,11 @@ def test_crash_loop_that_began_between_checks_blocks_the_next_stop(
 
 
 def test_broker_that_left_while_metrics_were_read_blocks_the_stop() -> None:
-    """With ZooKeeper and unreachable listeners, membership is read again after the metrics."""
+    """Another user stops broker 2 while the tool reads broker 3's slow metrics.
+
+    The tool cannot ping the brokers here, so it has to query ZooKeeper again after the metrics. The
+    first stop must wait until broker 2's new process has registered.
+    """
     external_restart = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=1, delay_s=27.0)
     behaviours = (
         HEALTHY_BROKER,
@@ -1569,6 +1598,7 @@ def test_broker_restarted_again_externally_is_not_reported_as_down() -> None:
 
 
 def test_guard_starts_a_broker_whose_only_start_hangs() -> None:
+    """The tool sends no second start while the first hangs, so the guard must start broker 1."""
     start_hangs = BrokerBehaviour(
         start_attempts=(CommandBehaviour(takes_effect=False, exits_after_s=None),)
     )
@@ -1580,6 +1610,7 @@ def test_guard_starts_a_broker_whose_only_start_hangs() -> None:
 
 @pytest.mark.parametrize("outage_s", [55.0, 60.0, 65.0])
 def test_broker_that_exited_during_a_zookeeper_outage_is_started_again(outage_s: float) -> None:
+    """The new process exits without ZooKeeper, and the outage ends near the 60 s time limit."""
     outage = fault_after_first_stop(FaultKind.ZOOKEEPER_DOWN, delay_s=1.0, duration_s=outage_s)
     schedule = Schedule(brokers=(BrokerBehaviour(needs_zookeeper=True),) * 3, faults=(outage,))
 
@@ -1587,7 +1618,7 @@ def test_broker_that_exited_during_a_zookeeper_outage_is_started_again(outage_s:
 
 
 def test_background_threads_print_nothing_after_the_final_message() -> None:
-    """As in `main`, the final message follows the release of the lock, which takes time."""
+    """A thread keeps warning while the lock is released, but "done" must be the last message."""
     world = World(kraft_schedule(plan_size=1))
 
     def warn_forever() -> None:
@@ -1602,7 +1633,11 @@ def test_background_threads_print_nothing_after_the_final_message() -> None:
 
 
 def test_broker_whose_stop_takes_effect_after_its_neighbour_left_is_started() -> None:
-    """The guard starts the broker: the run aborted, as the stop seemed to hit another node."""
+    """Broker 1's stop takes effect after 80 s, and broker 2, on the same host, leaves first.
+
+    The stop seems to have hit the wrong node, so the run aborts and the guard has to start broker
+    1.
+    """
     delayed_stop = CommandBehaviour(effect_after_s=80.0, exits_after_s=20.0, stops_nodes=ALL_NODES)
     stops_both = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES))
     behaviours = (
@@ -1627,6 +1662,7 @@ def test_broker_whose_stop_takes_effect_after_its_neighbour_left_is_started() ->
 
 
 def test_kill_after_the_clean_shutdown_marker_is_not_an_unclean_shutdown() -> None:
+    """The stop command sends its kill so late that Kafka has already completed the shutdown."""
     killing_stop = CommandBehaviour(
         exits_after_s=None, kills_after_s=12.0, kill_delay_s=5.0, is_visible_on_host=False
     )
@@ -1645,7 +1681,10 @@ def test_kill_after_the_clean_shutdown_marker_is_not_an_unclean_shutdown() -> No
 
 
 def test_each_long_ssh_outage_requires_a_new_streak() -> None:
-    """Broker 3 crashes every minute, and is up between the crashes."""
+    """Two SSH outages delay broker 2's stop. In the second, broker 3 begins a crash loop.
+
+    Broker 3 is up between crashes, so the stop needs a full streak of checks since its last launch.
+    """
     ssh_outage = partial(
         fault_after_first_stop, FaultKind.SSH_REFUSED, node_index=1, duration_s=300.0
     )
@@ -1678,6 +1717,7 @@ def test_each_long_ssh_outage_requires_a_new_streak() -> None:
 def test_start_command_does_not_restart_a_broker_whose_stop_hit_its_neighbour(
     registry: str,
 ) -> None:
+    """Broker 1's stop hits broker 2 instead. Broker 1's start command would restart it."""
     behaviour = BrokerBehaviour(
         start_is_restart=True, stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=OTHER_NODE)
     )
@@ -1694,7 +1734,10 @@ def test_start_command_does_not_restart_a_broker_whose_stop_hit_its_neighbour(
 
 
 def test_guard_starts_an_abandoned_broker_while_its_batch_continues() -> None:
-    """Broker 1's stop takes effect after the time limit, during broker 2's two-hour task."""
+    """Broker 1's stop takes effect after the time limit, during broker 2's two-hour task.
+
+    The run has given up on broker 1, so the guard must start it without waiting for that task.
+    """
     delayed_stop = BrokerBehaviour(stop=CommandBehaviour(effect_after_s=900.0, exits_after_s=901.0))
     task = TaskBehaviour(duration_s=7200.0, on_host=True)
     schedule = replace(
@@ -1713,7 +1756,11 @@ def test_guard_starts_an_abandoned_broker_while_its_batch_continues() -> None:
 
 
 def test_no_broker_is_stopped_if_heartbeats_cannot_be_sent() -> None:
-    """The heartbeat thread cannot be started, but threads are available again for the stop."""
+    """No thread can be created at the moment when the tool starts its heartbeat thread.
+
+    The slow report write delays the stop until threads are available again, so the missing
+    heartbeats are the only reason not to stop the broker.
+    """
     slow_report_write = Fault(FaultKind.REPORT_WRITE_BLOCKS, delay_s=1.0, duration_s=1.0)
     no_threads = Fault(FaultKind.THREADS_EXHAUSTED, delay_s=5.0, duration_s=0.6)
     schedule = replace(

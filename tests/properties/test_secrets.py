@@ -127,6 +127,10 @@ def test_start_command_is_usable_on_the_screen_and_masked_elsewhere() -> None:
 
 
 def test_ordinary_names_and_settings_are_never_masked() -> None:
+    """The names "prod-auth", "OAUTH" and "ssl.keystore.password" only resemble secrets.
+
+    The mask is "***". "(hidden)" stands for a value that Kafka itself withholds.
+    """
     Path("clusters").mkdir()
     Path("clusters/main.yaml").write_text('{"clusters": {"prod-auth": {"broker_list": ["n1:1"]}}}')
     world = WorldWithOutputs(THREE_BROKERS)

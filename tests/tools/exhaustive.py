@@ -42,9 +42,8 @@ from tests.simulation.world import KRAFT_ONLY_FAULTS
 # the wait for health. A broker exits after 2.2 s and is back after 6 s. Its post-stop task takes
 # 2 s.
 FAULT_DELAYS_S = (0.2, 3.0, 6.0, 12.0)
-INITIAL_FAULT_DELAY_S = (
-    2.0  # the time of a fault before the first stop, measured from the start of the run
-)
+# The time of a fault before the first stop, measured from the start of the run.
+INITIAL_FAULT_DELAY_S = 2.0
 FAULT_DURATION_S = 20.0
 ZOOKEEPER_FAULTS = (
     FaultKind.CRASHES,
@@ -72,7 +71,7 @@ COMMON_FAULTS = (
     FaultKind.LOCK_STOLEN,
     FaultKind.TOOL_SUSPENDED,
 )
-KINDS = {ZOOKEEPER: ZOOKEEPER_FAULTS, KRAFT: (*COMMON_FAULTS, *KRAFT_ONLY_FAULTS)}
+FAULT_KINDS_BY_REGISTRY = {ZOOKEEPER: ZOOKEEPER_FAULTS, KRAFT: (*COMMON_FAULTS, *KRAFT_ONLY_FAULTS)}
 # These faults do not target a particular node.
 CLUSTER_WIDE_FAULTS = (
     FaultKind.ZOOKEEPER_DOWN,
@@ -85,7 +84,7 @@ CLUSTER_WIDE_FAULTS = (
     FaultKind.METADATA_UNREADABLE,
 )
 VOTER_FAULTS = (FaultKind.VOTER_CRASHES, FaultKind.VOTER_FREEZES, FaultKind.VOTER_LAGS)
-BATCH = 200  # the maximum number of schedules per line of the results file
+MAX_BATCH_SIZE = 200  # the maximum number of schedules per line of the results file
 
 
 @dataclass(frozen=True)
@@ -130,7 +129,7 @@ PLANS = (
 Event = Fault | Signal
 
 
-def mishaps(plan: Plan) -> list[Event]:
+def possible_events(plan: Plan) -> list[Event]:
     """Return every fault and signal for a plan, in a fixed order."""
     moments = [
         (0, INITIAL_FAULT_DELAY_S),
@@ -144,7 +143,7 @@ def mishaps(plan: Plan) -> list[Event]:
             delay_s=delay_s,
             duration_s=FAULT_DURATION_S,
         )
-        for kind in KINDS[plan.schedule.registry]
+        for kind in FAULT_KINDS_BY_REGISTRY[plan.schedule.registry]
         for node_index in _target_indexes(plan, kind)
         for after_stop, delay_s in moments
     ]
@@ -168,14 +167,14 @@ def _target_indexes(plan: Plan, kind: FaultKind) -> tuple[int, ...]:
     return plan.voter_indexes if kind in VOTER_FAULTS else plan.node_indexes
 
 
-def choices(plan: Plan) -> Iterator[tuple[Event, ...]]:
+def event_combinations(plan: Plan) -> Iterator[tuple[Event, ...]]:
     """Return each fault or signal on its own, and then every pair of them."""
-    events = mishaps(plan)
+    events = possible_events(plan)
     return chain(combinations(events, 1), combinations(events, 2))
 
 
-def count(plan: Plan) -> int:
-    event_count = len(mishaps(plan))
+def count_schedules(plan: Plan) -> int:
+    event_count = len(possible_events(plan))
     return event_count + math.comb(event_count, 2)
 
 
@@ -197,25 +196,27 @@ class Batch:
 def batches(plans: Sequence[Plan]) -> list[Batch]:
     """Return all batches, interleaved so that the plans progress at the same rate."""
     by_progress = [
-        (number / parts(plan), plan.name, number) for plan in plans for number in range(parts(plan))
+        (number / count_batches(plan), plan.name, number)
+        for plan in plans
+        for number in range(count_batches(plan))
     ]
     return [Batch(name, number) for _share, name, number in sorted(by_progress)]
 
 
-def parts(plan: Plan) -> int:
+def count_batches(plan: Plan) -> int:
     """Return the number of batches that a plan's schedules are divided into."""
-    return math.ceil(count(plan) / BATCH)
+    return math.ceil(count_schedules(plan) / MAX_BATCH_SIZE)
 
 
-def worlds_of(batch: Batch) -> list[Schedule]:
+def schedules_of(batch: Batch) -> list[Schedule]:
     plan = next(plan for plan in PLANS if plan.name == batch.plan)
-    event_sets = islice(choices(plan), batch.number, None, parts(plan))
+    event_sets = islice(event_combinations(plan), batch.number, None, count_batches(plan))
     return [with_events(plan.schedule, *events) for events in event_sets]
 
 
 def run_batch(batch: Batch) -> dict[str, Any]:
     """Run a batch. Return its record: the number of schedules, and the counterexamples."""
-    schedules = worlds_of(batch)
+    schedules = schedules_of(batch)
     violations = [violation for schedule in schedules for violation in find_violations(schedule)]
     return {"batch": batch.key, "worlds": len(schedules), "broken": violations}
 
@@ -227,7 +228,7 @@ def find_violations(schedule: Schedule) -> list[tuple[str, str]]:
     return [(name, repr(schedule)) for name in names]
 
 
-def read_back(line: str) -> Schedule:
+def parse_schedule(line: str) -> Schedule:
     classes = (Schedule, BrokerBehaviour, CommandBehaviour, TaskBehaviour, Fault, Signal, FaultKind)
     schedule = eval(line, {cls.__name__: cls for cls in classes})
     assert isinstance(schedule, Schedule)
@@ -293,7 +294,7 @@ def main(argv: Sequence[str]) -> int:
     mode.add_argument("--replay", metavar="SCHEDULE", help="run one schedule and print its output")
     options = parser.parse_args(argv)
     if options.replay is not None:
-        return replay(read_back(options.replay))
+        return replay(parse_schedule(options.replay))
     options.directory.mkdir(parents=True, exist_ok=True)
     return run_remaining_batches(options.directory / "done.jsonl")
 

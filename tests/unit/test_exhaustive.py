@@ -14,48 +14,48 @@ from tests.simulation.schedule import (
     Signal,
 )
 from tests.tools.exhaustive import (
-    BATCH,
-    KINDS,
+    FAULT_KINDS_BY_REGISTRY,
+    MAX_BATCH_SIZE,
     PLANS,
     Batch,
     Plan,
     batches,
-    choices,
-    count,
+    count_batches,
+    count_schedules,
+    event_combinations,
     main,
-    mishaps,
-    parts,
-    read_back,
-    worlds_of,
+    parse_schedule,
+    possible_events,
+    schedules_of,
 )
 
 
 @pytest.mark.parametrize("plan", PLANS, ids=lambda plan: plan.name)
 def test_every_fault_kind_is_covered_at_every_step(plan: Plan) -> None:
-    faults = [event for event in mishaps(plan) if isinstance(event, Fault)]
+    faults = [event for event in possible_events(plan) if isinstance(event, Fault)]
     fault_times = {(fault.after_stop, fault.delay_s) for fault in faults}
-    assert len(set(mishaps(plan))) == len(mishaps(plan))
+    assert len(set(possible_events(plan))) == len(possible_events(plan))
     assert len(fault_times) == 9  # one before the first stop, and four after each of two stops
 
-    for kind in KINDS[plan.schedule.registry]:
+    for kind in FAULT_KINDS_BY_REGISTRY[plan.schedule.registry]:
         faults_of_kind = [fault for fault in faults if fault.kind is kind]
         assert {(fault.after_stop, fault.delay_s) for fault in faults_of_kind} == fault_times
 
 
 @pytest.mark.parametrize("plan", PLANS, ids=lambda plan: plan.name)
 def test_batches_cover_every_single_fault_and_every_pair(plan: Plan) -> None:
-    combinations = [frozenset(events) for events in choices(plan)]
-    assert len(combinations) == len(set(combinations)) == count(plan)
+    combinations = [frozenset(events) for events in event_combinations(plan)]
+    assert len(combinations) == len(set(combinations)) == count_schedules(plan)
     assert {len(events) for events in combinations} == {1, 2}
 
     # The combinations are distributed round-robin. Check the first two batches and the last.
-    for number in (0, 1, parts(plan) - 1):
+    for number in (0, 1, count_batches(plan) - 1):
         batch_events = [
             {*schedule.faults, *schedule.signals}
-            for schedule in worlds_of(Batch(plan.name, number))
+            for schedule in schedules_of(Batch(plan.name, number))
         ]
-        assert batch_events == combinations[number :: parts(plan)]
-        assert len(batch_events) <= BATCH
+        assert batch_events == combinations[number :: count_batches(plan)]
+        assert len(batch_events) <= MAX_BATCH_SIZE
 
 
 def test_every_fault_kind_is_in_a_plan_or_explicitly_excluded() -> None:
@@ -68,7 +68,7 @@ def test_every_fault_kind_is_in_a_plan_or_explicitly_excluded() -> None:
         FaultKind.CHECK_COMMAND_FAILS,  # is just another way for a health check to fail
         FaultKind.PROXY_GARBAGE,  # has the same effect on the tool as PROXY_DOWN
     }
-    covered_kinds = {kind for kinds in KINDS.values() for kind in kinds}
+    covered_kinds = {kind for kinds in FAULT_KINDS_BY_REGISTRY.values() for kind in kinds}
 
     assert covered_kinds | excluded_kinds == set(FaultKind)
     assert not covered_kinds & excluded_kinds
@@ -83,12 +83,13 @@ def test_printed_schedule_can_be_parsed_for_a_replay() -> None:
         signals=(signal,),
     )
 
-    assert read_back(repr(schedule)) == schedule
+    assert parse_schedule(repr(schedule)) == schedule
 
 
 def test_interrupted_run_resumes_and_reports_earlier_failures(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """Every batch has a saved result with one violation, and the file ends in a partial line."""
     batch_keys = [batch.key for batch in batches(PLANS)]
     assert len(set(batch_keys)) == len(batch_keys)
     results = [
