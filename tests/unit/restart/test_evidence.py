@@ -329,6 +329,10 @@ def test_evidence_text_omits_metrics_that_were_not_read() -> None:
 
 
 def test_new_process_is_recognised_by_its_uptime_if_the_host_clock_went_back() -> None:
+    """The readings are taken 100 s after the stop, so a new process has a shorter uptime than that.
+
+    ``start_ms=5`` is earlier than the start of the old JVM.
+    """
     young_process = replace(NEW_JVM_RUNNING, jvm=Jvm(start_ms=5, uptime_ms=5_000))
 
     assert is_new(young_process, BEFORE_STOP)
@@ -346,7 +350,8 @@ def test_new_process_is_recognised_by_its_uptime_if_the_host_clock_went_back() -
 
 
 def test_born_before_is_true_only_if_certain() -> None:
-    # The JVM had an uptime of 5 s at time 600, and an uptime may be off by 1 s.
+    # The JVM had an uptime of 5 s at time 600, so it started at 595. An uptime may be off by 1 s,
+    # so only a moment after 596 is certainly later than the start.
     assert born_before(NEW_JVM_RUNNING, moment=597.0)
     assert not born_before(NEW_JVM_RUNNING, moment=596.0)
     assert not born_before(REFUSED_READING, moment=1000.0)

@@ -57,6 +57,7 @@ def evidence_of_exit(
     ],
 )
 def test_crash_loop_is_reported_twice_and_its_log_is_read_twice(log, advice) -> None:
+    """systemd restarts the process four times, and two checks see each exit."""
     node = FailingNode(log)
     for restarts, invocation in enumerate("abcd", start=1):
         for _check in range(2):
@@ -101,6 +102,7 @@ def test_retry_is_announced_until_the_same_cause_has_occurred_twice() -> None:
 
 
 def test_confirmed_cause_is_kept_if_the_log_becomes_unreadable() -> None:
+    """The first two reads both give the cause "x is wrong", which confirms it."""
     node = FailingNode(CONFIG_ERROR_LOG, CONFIG_ERROR_LOG, EMPTY_LOG)
     for invocation in "abcd":
         node.failures.note_end(evidence_of_exit(invocation=invocation), again_in=None)
@@ -120,7 +122,10 @@ def test_confirmed_cause_is_kept_if_the_log_becomes_unreadable() -> None:
 def test_log_is_read_shortly_before_a_start_is_due(
     retry_due_in_s, since_start_s, expected_log_reads
 ) -> None:
-    """An earlier read would miss the node's error, and a later one would delay the start."""
+    """The log is read 5 to 15 s before a retry, and at least 5 s after the last start.
+
+    An earlier read would miss the node's error, and a later one would delay the retry.
+    """
     node = FailingNode(PORT_IN_USE_LOG)
     node.failures.read_ahead(retry_due_in_s, since_start_s)
     assert node.log_reads == expected_log_reads
@@ -130,6 +135,7 @@ def test_log_is_read_shortly_before_a_start_is_due(
 def test_reading_the_log_of_a_failed_start_does_not_delay_the_retry(
     retry_due_in_s, expected_log_reads
 ) -> None:
+    """The log is not read if the retry is due within 5 s. None means that no retry is due."""
     node = FailingNode(PORT_IN_USE_LOG)
     node.failures.note_end(evidence_of_exit(invocation="a"), retry_due_in_s)
 

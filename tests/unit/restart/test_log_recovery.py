@@ -69,6 +69,7 @@ def seconds_waited(
 
 @pytest.mark.parametrize("line_format", LOG_FORMATS.values(), ids=LOG_FORMATS)
 def test_recovered_segments_extend_the_limit(line_format: str) -> None:
+    """The recovery takes 1500 s, and the time limit is only 600 s."""
     assert seconds_waited(line_format) == RECOVERY_S
 
 

@@ -41,6 +41,7 @@ def record_process_searches(harness: RestartHarness) -> list[float]:
 
 @ONLY_WITH_METRICS
 def test_refusal_to_stop_an_unresponsive_node_quotes_the_error(make_restart: MakeRestart) -> None:
+    """The simulated metrics proxy responds with 404 if it cannot reach the JVM."""
     harness = make_restart()
     harness.server.jvm.is_responding = False
 
@@ -88,6 +89,7 @@ def test_guard_watches_the_pid_that_the_host_reports(make_restart: MakeRestart) 
 
 @ONLY_WITH_METRICS
 def test_repeated_or_lagging_metrics_do_not_prove_liveness(make_restart: MakeRestart) -> None:
+    """``answers`` is true only if a fresh reading proves that the JVM is alive."""
     harness = make_restart()
     harness.restart.prepare_stop()
     harness.clock.sleep(0.3)
@@ -134,6 +136,7 @@ def test_process_start_time_is_corrected_for_a_slow_exporter() -> None:
 
 @ONLY_WITHOUT_METRICS
 def test_closed_port_is_not_a_refusal_while_the_process_runs(make_restart: MakeRestart) -> None:
+    """The port is closed at both checks, but the process has only exited by the second."""
     harness = make_restart(BrokerBehaviour(exits_after_s=60.0))
     harness.restart.prepare_stop()
     harness.server.terminate()
@@ -158,6 +161,7 @@ def test_process_is_treated_as_gone_only_once_its_host_confirms_it(
 def test_host_is_queried_every_2_s_while_the_process_has_no_metrics(
     make_restart: MakeRestart,
 ) -> None:
+    """The new JVM has no metrics for 20 s. Ten queries in that time show that it is not down."""
     harness = make_restart(
         BrokerBehaviour(responds_after_s=20.0, stop=CommandBehaviour(exits_after_s=10.0))
     )
@@ -195,6 +199,7 @@ def test_host_is_queried_once_per_check(make_restart: MakeRestart) -> None:
 
 @ONLY_WITHOUT_METRICS
 def test_log_recovery_uses_the_total_that_the_node_reports(make_restart: MakeRestart) -> None:
+    """None is reported when the recovery is over."""
     harness = make_restart(BrokerBehaviour(log_recovery_s=100.0, log_count=80))
     totals = set()
     harness.restart.events.recovers = lambda recovery: totals.add(
@@ -208,7 +213,11 @@ def test_log_recovery_uses_the_total_that_the_node_reports(make_restart: MakeRes
 
 @pytest.mark.parametrize("checks_before_crash", [0, 2], ids=["before both checks", "after them"])
 def test_dead_but_registered_node_is_not_treated_as_serving(checks_before_crash: int) -> None:
-    """Otherwise, its stop would be mistaken for the stop of a node of another cluster."""
+    """A crashed node stays registered until its session expires.
+
+    If the run treated the node as serving, it would conclude that the exited process belonged to
+    another cluster.
+    """
     harness = RestartHarness(BY_HOST_WITH_EXPORTER)
     harness.restart.prepare_stop()
     harness.clock.call_later(
@@ -286,7 +295,8 @@ def restart_that_also_stops_broker_2(make_restart: MakeRestart) -> tuple[Restart
 def test_unresponsive_host_is_queried_again_only_when_the_broker_is_back(
     make_restart: MakeRestart,
 ) -> None:
-    """Each query may take seconds, which would delay the start of the broker."""
+    """``is_proof_needed`` is false while the broker is down, when a slow query would delay its
+    start. ``unseen`` lists the nodes whose hosts have not responded."""
     harness, neighbours = restart_that_also_stops_broker_2(make_restart)
     harness.machine.drops_next_query.add(harness.other_server)
 
@@ -298,6 +308,7 @@ def test_unresponsive_host_is_queried_again_only_when_the_broker_is_back(
 
 @ONLY_WITH_METRICS
 def test_unresponsive_host_on_another_machine_is_not_waited_for(make_restart: MakeRestart) -> None:
+    """``unseen`` lists the nodes whose hosts the run would keep querying."""
     harness = make_restart()
     harness.world.machine_of(harness.other_server).become_unreachable(60.0, is_slow=False)
     harness.other_server.crash(harness.other_server.jvm)
@@ -312,6 +323,7 @@ def test_unresponsive_host_on_another_machine_is_not_waited_for(make_restart: Ma
 def test_without_a_registry_only_nodes_on_the_same_machine_are_queried(
     make_restart: MakeRestart,
 ) -> None:
+    """Broker 3 is on another, unreachable machine. A query would put it into ``unseen``."""
     harness, _ = restart_that_also_stops_broker_2(make_restart)
     harness.world.registry_unreachable_until = FOREVER
     harness.world.machine_of(harness.world.servers[2]).become_unreachable(FOREVER, is_slow=False)
@@ -326,6 +338,7 @@ def test_without_a_registry_only_nodes_on_the_same_machine_are_queried(
 def test_hosts_with_unknown_machine_ids_are_not_treated_as_one_machine(
     make_restart: MakeRestart,
 ) -> None:
+    """The crashed broker 2 would be started if it were known to share the machine of broker 1."""
     harness = make_restart()
     harness.other_server.crash(harness.other_server.jvm)
     harness.host._prober.machine = harness.roll.hosts[2]._prober.machine = None
@@ -337,6 +350,7 @@ def test_hosts_with_unknown_machine_ids_are_not_treated_as_one_machine(
 def test_node_with_an_unknown_host_is_neither_queried_nor_started(
     make_restart: MakeRestart,
 ) -> None:
+    """The host of broker 3 is unknown, so only broker 2 is started."""
     harness, _ = restart_that_also_stops_broker_2(make_restart)
     harness.world.registry_unreachable_until = FOREVER
     harness.roll.hosts = {1: harness.host, 2: harness.roll.hosts[2]}

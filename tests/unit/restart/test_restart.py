@@ -270,7 +270,7 @@ SUCCESSFUL_RESTARTS = [
         time_limit_s=300,
         faults=(fault_after_stop(FaultKind.SSH_REFUSED, delay_s=15, duration_s=25),),
     ),
-    # Once the unit has failed, the retry does not wait for a start that exited with code 0.
+    # The failed unit proves that the start did not work, so the retry comes after only 15 s.
     RestartCase(
         "its unit fails",
         BrokerBehaviour(crashes_after_s=(2.0,)),
@@ -697,7 +697,10 @@ def test_command_with_an_unknown_result_is_not_reported_as_failed(
 def test_restarting_start_command_is_not_sent_after_the_guard_started_the_broker(
     make_restart: MakeRestart,
 ) -> None:
-    """The guard on the host starts the broker once the tool's heartbeats stop."""
+    """During the SSH outage, the guard misses the tool's heartbeats and starts the broker.
+
+    The broker therefore has its second JVM although the tool sent no start command.
+    """
     harness = make_restart(
         BrokerBehaviour(start_is_restart=True, responds_after_s=60.0),
         fault_after_stop(FaultKind.SSH_REFUSED, delay_s=JUST_AFTER_STOP_S, duration_s=97),
@@ -713,6 +716,7 @@ def test_restarting_start_command_is_not_sent_after_the_guard_started_the_broker
 def test_broker_is_started_only_once_after_an_ssh_outage(
     make_restart: MakeRestart, has_guard: bool, expected_starts: int
 ) -> None:
+    """A guard starts the broker during the outage, so the tool's own start is not needed."""
     harness = make_restart(BrokerBehaviour(start_is_restart=True, guard_survives_logout=has_guard))
 
     harness.stop()
@@ -731,7 +735,7 @@ def test_broker_is_started_only_once_after_an_ssh_outage(
 def test_time_limit_is_not_extended_for_a_member_with_an_unreachable_host(
     make_restart: MakeRestart,
 ) -> None:
-    """The broker needs no start command, and only an operator can repair SSH."""
+    """The 120 s limit applies: the broker needs no start, and only an operator can repair SSH."""
     harness = make_restart(
         BrokerBehaviour(registers_after_s=10.0),
         fault_after_stop(FaultKind.SSH_REFUSED, delay_s=8, duration_s=FOREVER),
@@ -755,7 +759,8 @@ def test_process_that_was_seen_to_exit_is_started_again_after_15_s(
         ),
         time_limit_s=600,
     )
-    # Pretend that the old process exited long ago. Otherwise, the first retry is early anyway.
+    # Pretend that the old process exited long ago. If it might have outlived the start command,
+    # the retry would come after 15 s even if the crash went undetected.
     harness.restart.observer.process.gone_at = 0.0
 
     harness.stop_and_start()
@@ -769,6 +774,7 @@ def test_process_that_was_seen_to_exit_is_started_again_after_15_s(
 def test_no_start_is_sent_while_systemd_restarts_a_process_that_no_check_sees(
     make_restart: MakeRestart,
 ) -> None:
+    """Twelve crashes, 5.1 s apart, take over a minute. Only the initial start command is sent."""
     harness = make_restart(
         BrokerBehaviour(crashes_after_s=(0.01,) * 12, restarts_on_crash=True, restart_delay_s=5.1),
         time_limit_s=600,
@@ -786,6 +792,7 @@ def test_no_start_is_sent_while_systemd_restarts_a_process_that_no_check_sees(
 def test_no_start_is_sent_while_the_registration_of_a_killed_process_lingers(
     make_restart: MakeRestart,
 ) -> None:
+    """The start follows `stop`, which must not return until the broker's session has expired."""
     harness = make_restart(
         BrokerBehaviour(stop=CommandBehaviour(takes_effect=False, kills_after_s=0.0))
     )
@@ -824,9 +831,13 @@ def test_cached_metrics_of_the_old_process_do_not_delay_the_start(
 def test_older_process_is_not_mistaken_for_the_started_one(
     make_restart: MakeRestart, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(
-        Machine, "_unit_lines", lambda *_: iter(())
-    )  # The host has no systemd unit.
+    """The first start has no effect.
+
+    If the run mistook the foreign node's process for the new broker, it would not send the second
+    start.
+    """
+    # The host has no systemd unit.
+    monkeypatch.setattr(Machine, "_unit_lines", lambda *_: iter(()))
     harness = make_restart(broker_with_starts(NO_EFFECT))
     harness.machine.has_foreign_node = harness.machine.shows_foreign_node = True
 
@@ -836,6 +847,7 @@ def test_older_process_is_not_mistaken_for_the_started_one(
 
 
 def test_slow_registry_gets_a_longer_timeout(make_restart: MakeRestart) -> None:
+    """The timeout (``patience``) is three times the response time measured before the stop."""
     harness = make_restart()
     observe = harness.roll.registry.observe
 
@@ -850,6 +862,7 @@ def test_slow_registry_gets_a_longer_timeout(make_restart: MakeRestart) -> None:
 
 
 def test_metrics_are_not_read_from_a_member_that_is_stopping(make_restart: MakeRestart) -> None:
+    """After 19 s the broker is still registered, and its last reading still predates the stop."""
     harness = make_restart(
         BrokerBehaviour(unregisters_after_s=20.0, stop=CommandBehaviour(exits_after_s=30.0))
     )
@@ -865,7 +878,10 @@ def test_metrics_are_not_read_from_a_member_that_is_stopping(make_restart: MakeR
 def test_next_check_comes_early_only_if_the_registration_changes(
     make_restart: MakeRestart,
 ) -> None:
-    """Reading metrics puts more load on the broker than checking its registration."""
+    """Full checks read the metrics, which is costly, so they are 0.5 s apart.
+
+    A changed registration shortens that wait, and a new command result skips it.
+    """
     harness = make_restart()
     command: Any = SimpleNamespace(has_unread_result=False)
     harness.restart.limits = replace(harness.restart.limits, registration_poll=0.1)
@@ -888,6 +904,7 @@ def test_next_check_comes_early_only_if_the_registration_changes(
 
 @ONLY_WITH_METRICS
 def test_unresponsive_registry_is_not_polled_again_before_the_next_check(make_restart: MakeRestart):
+    """Checks are 0.5 s apart, so a responsive registry would be polled several times in between."""
     harness = make_restart()
     requests = []
     harness.restart.limits = replace(harness.restart.limits, registration_poll=0.1)
@@ -959,6 +976,7 @@ def test_unclean_shutdown_is_reported_once_and_only_as_far_as_known(
 
 
 def test_exit_just_before_the_time_limit_is_a_successful_stop(make_restart: MakeRestart) -> None:
+    """The process exits within the 120 s limit, but its stop command runs past the limit."""
     harness = make_restart(
         BrokerBehaviour(exits_after_s=113.0, stop=CommandBehaviour(exits_after_s=125.0))
     )
@@ -985,6 +1003,7 @@ def test_guard_that_cannot_be_armed_is_reported(make_restart: MakeRestart) -> No
 def test_stop_without_effect_is_reported_early_and_monitored_until_the_limit(
     make_restart: MakeRestart, exit_code: int, expected_code: str
 ) -> None:
+    """The time limit is 120 s."""
     codes_after_20_s: list[str] = []
     harness = make_restart(BrokerBehaviour(stop=replace(STOP_WITHOUT_EFFECT, exit_code=exit_code)))
     harness.clock.call_later(20, lambda: codes_after_20_s.extend(harness.codes))
@@ -1037,6 +1056,7 @@ def test_stop_is_blocked_during_an_external_shutdown(make_restart: MakeRestart) 
 
 
 def test_stop_of_the_wrong_node_is_reported_early(make_restart: MakeRestart) -> None:
+    """The stop command stops broker 2 instead, which is reported long before the 120 s limit."""
     behaviour = broker_with_stop(stops_nodes=OTHER_NODE, takes_effect=True)
     momentary_freeze = fault_after_stop(
         FaultKind.FREEZES, delay_s=0.5, duration_s=0.0, node_index=1
@@ -1071,7 +1091,7 @@ def test_frozen_neighbour_is_not_reported_as_wrongly_stopped(make_restart: MakeR
 
 @pytest.mark.parametrize(
     ("identification", "is_process_visible"),
-    # If the broker's process is hidden, the other node's process is mistaken for it until the stop.
+    # If the broker's process is hidden, the run monitors the other node's process by mistake.
     [(BY_HOST, False), (BY_HOST_WITH_EXPORTER, False), (BY_HOST, True), (BY_METRICS, True)],
 )
 @pytest.mark.parametrize(
@@ -1130,6 +1150,7 @@ def test_neighbour_is_reported_as_also_stopped_only_with_proof(make_restart: Mak
         == []
     )
 
+    # A host that hides the process cannot prove that the process has exited.
     neighbour.behaviour = replace(neighbour.behaviour, is_process_visible=False)
     assert stopped_and_unseen_ids() == ([], [])
 
@@ -1185,6 +1206,7 @@ def test_only_nodes_on_the_same_machine_are_started_with_a_broker_and_only_once(
 def test_absent_node_whose_host_never_responded_may_have_been_stopped(
     make_restart: MakeRestart,
 ) -> None:
+    """``unseen`` lists the nodes that may have been stopped, but whose hosts cannot confirm it."""
     harness = make_restart()
     # Broker 2 is outside the plan, so its machine id was never read.
     harness.roll.hosts[2]._prober.machine = None
@@ -1217,7 +1239,9 @@ def test_node_that_died_on_another_host_is_not_blamed_on_the_stop_command(
 def test_broker_with_a_misidentified_process_is_started_and_seen_back(
     make_restart: MakeRestart,
 ) -> None:
-    """The monitored process belongs to another node, so it keeps running after the stop."""
+    """A freeze makes the broker leave the cluster while the monitored process keeps running, as if
+    that process belonged to the other broker on the host. The run must not wait out the 120 s
+    limit."""
     harness = make_restart(
         BrokerBehaviour(stop=STOP_WITHOUT_EFFECT),
         fault_after_stop(FaultKind.FREEZES, delay_s=0, duration_s=28),
@@ -1259,7 +1283,9 @@ def test_hanging_process_is_waited_for_if_it_belongs_to_the_broker(
     brokers_on_host: int,
     expected_starts: int,
 ) -> None:
-    """The broker leaves the cluster at once, but only gets SIGTERM after ``stop_delay_s``."""
+    """The broker leaves the cluster at once, gets SIGTERM after ``stop_delay_s``, and exits after
+    50 s. A run that waits for the exit needs one start. A run that suspects a neighbour's process
+    starts too early, and needs a second start."""
     hanging_broker = BrokerBehaviour(
         exits_after_s=50.0 - stop_delay_s,
         is_shutdown_detectable=is_shutdown_detectable,
@@ -1483,7 +1509,7 @@ def test_broker_is_only_possibly_down_if_the_metrics_source_is_unreachable(
 def test_task_duration_does_not_count_against_the_start_time_limit(
     make_restart: MakeRestart,
 ) -> None:
-    # Log recovery takes 100 s of the 120 s time limit.
+    # The startup takes 100 s of the 120 s time limit.
     harness = make_restart(BrokerBehaviour(registers_after_s=100.0))
 
     harness.stop()
@@ -1502,6 +1528,7 @@ def test_task_duration_does_not_count_against_the_start_time_limit(
 def test_unit_that_stays_active_without_a_process_is_stopped_before_a_start(
     make_restart: MakeRestart, refused_stops: int
 ) -> None:
+    """A start command does nothing while the unit is active, so a second stop must reset it."""
     harness = make_restart(BrokerBehaviour(crashes_after_s=(2.0,), unit_remains_active=True))
 
     harness.stop()
@@ -1535,6 +1562,10 @@ def stub_log_errors(
 def test_broker_that_is_fixed_during_the_second_read_of_its_log_comes_back(
     make_restart: MakeRestart,
 ) -> None:
+    """Finding the same configuration error twice normally aborts the restart.
+
+    Here, systemd starts a working third process during the second read.
+    """
     harness = make_restart(
         BrokerBehaviour(crashes_after_s=(2.0, 2.0), restarts_on_crash=True), time_limit_s=600
     )
@@ -1572,6 +1603,10 @@ def test_restart_by_systemd_is_reported_without_a_restart_counter(
 def test_log_errors_are_reported_once_per_start_without_delaying_it(
     make_restart: MakeRestart,
 ) -> None:
+    """The starts succeed without an effect, so the backoff begins at 60 s.
+
+    Three retries fit into the time limit, and the 4 s reads must not add to their delays.
+    """
     harness = make_restart(
         broker_with_starts(*[CommandBehaviour(takes_effect=False, stdout="it runs already")] * 9),
         time_limit_s=600,
@@ -1680,6 +1715,7 @@ def test_wait_continues_while_log_recovery_makes_progress(make_restart: MakeRest
 def test_segments_are_read_from_the_log_if_the_metrics_show_only_logs(
     make_restart: MakeRestart,
 ) -> None:
+    """The log shows a new segment each second, which extends the wait past the 120 s limit."""
     harness = make_restart()
     # The metrics show no progress for 800 readings (400 s).
     simulate_log_recovery(harness, [LogRecovery(remaining=2, total=2)] * 800)
@@ -1746,6 +1782,7 @@ def test_log_is_read_at_most_every_30_s_and_only_during_startup(
 
 @ONLY_WITHOUT_METRICS
 def test_recovery_progress_is_reset_for_a_new_process(make_restart: MakeRestart) -> None:
+    """Progress is read every 30 s, so three reports precede the crash. None marks the reset."""
     harness = make_restart(
         BrokerBehaviour(log_recovery_s=300.0, crashes_after_s=(100.0,), restarts_on_crash=True),
         time_limit_s=600,
@@ -1773,6 +1810,7 @@ def test_recovery_progress_is_reset_for_a_new_process(make_restart: MakeRestart)
 
 @ONLY_WITH_METRICS
 def test_stalled_log_recovery_times_out(make_restart: MakeRestart) -> None:
+    """The remaining count only alternates between 4 and 3, so the 120 s limit expires."""
     harness = make_restart()
     simulate_log_recovery(
         harness, [LogRecovery(remaining=remaining, total=4) for remaining in (4, 3) * 400]
@@ -1793,7 +1831,11 @@ def test_stalled_log_recovery_times_out(make_restart: MakeRestart) -> None:
 def test_high_latency_registry_gets_a_longer_timeout(
     make_restart: MakeRestart, latency_s: float, expected_timeout_s: float
 ) -> None:
-    """From another continent, three TLS and SCRAM handshakes take longer than 3 s."""
+    """The first request has no explicit timeout, and measures the latency.
+
+    Later requests get three times that latency, but between 3 and 12 s, to allow for distant TLS
+    and SCRAM handshakes.
+    """
     harness = make_restart()
     timeouts: list[float | None] = []
     registry = harness.roll.registry

@@ -53,6 +53,7 @@ def evidence_of_jvm(clock: WorldClock, uptime_s: float) -> Any:
 def test_command_on_an_unresponsive_host_is_running_unless_its_connection_broke(
     command_result, has_ended
 ) -> None:
+    """`has_ended` returns None if the command's state is unknown."""
     clock = WorldClock()
     command = sent_command(clock, command_result, QUERY_TIMES_OUT)
     clock.sleep(60)
@@ -92,6 +93,10 @@ def test_running_command_is_polled_after_60_s_and_then_every_10_s() -> None:
 def test_only_start_commands_that_reached_the_host_are_counted(
     start_results, may_start, are_in_vain
 ) -> None:
+    """``may_start`` means that a sent command is not known to have failed.
+
+    ``are_in_vain`` means that at least two have exited on the host, so that another would not help.
+    """
     commands = make_commands(WorldClock(), *start_results)
     assert commands.may_start == may_start
     assert commands.are_starts_in_vain == are_in_vain
@@ -107,6 +112,11 @@ def test_only_start_commands_that_reached_the_host_are_counted(
     ],
 )
 def test_failed_start_is_treated_as_active_for_a_while(command_result, time_limit_s, done_after_s):
+    """A failed start may still stop the broker for 15 s after it exits.
+
+    A start that is not seen to exit is treated as active for the time limit, but for at least 120
+    s.
+    """
     clock = WorldClock()
     commands = make_commands(clock, command_result, time_limit_s=time_limit_s)
     clock.sleep(done_after_s - 1)
@@ -118,6 +128,7 @@ def test_failed_start_is_treated_as_active_for_a_while(command_result, time_limi
 
 
 def test_host_query_detects_the_end_of_a_start_whose_result_was_lost() -> None:
+    """The first call learns that the command has exited, which begins a 15 s grace period."""
     clock = WorldClock()
     commands = make_commands(clock)
     commands.starts = [sent_command(clock, CONNECTION_BROKE, still_runs=lambda: False)]
@@ -170,7 +181,7 @@ def test_process_that_overlapped_the_stop_must_outlive_it_by_15_s(
 
 
 def test_stop_is_assumed_sent_if_the_run_aborts_while_sending_it() -> None:
-    """A second signal may come while the stop is handed to its thread."""
+    """A second signal may abort the run before the stop is recorded, so none is set up here."""
     clock = WorldClock()
     commands = make_commands(clock)
     commands.poll_stop()

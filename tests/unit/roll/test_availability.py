@@ -74,6 +74,11 @@ class WorldWithPlacement(SingleRestartWorld):
 
 
 def test_plan_warns_of_topics_that_no_order_of_restarts_keeps_available() -> None:
+    """Only broker 1 is restarted.
+
+    It has the only replica of a partition of "alone", and "strict" needs all its replicas for min
+    ISR. The topic "elsewhere" has no replica on broker 1.
+    """
     world = WorldWithPlacement(TOPICS_WITHOUT_REDUNDANCY)
 
     assert world.plan_refusal_codes() == []
@@ -85,6 +90,7 @@ def test_plan_warns_of_topics_that_no_order_of_restarts_keeps_available() -> Non
 
 
 def test_plan_with_unavailable_topics_is_refused_if_availability_is_required() -> None:
+    """One topic has a partition with a single replica, and another would fall under min ISR."""
     world = WorldWithPlacement(TOPICS_WITHOUT_REDUNDANCY)
     assert world.plan_refusal_codes(is_required=True) == ["topics-unavailable", "writes-refused"]
 
@@ -118,6 +124,7 @@ def test_plan_with_unavailable_topics_is_refused_if_availability_is_required() -
 def test_replica_is_treated_as_needed_if_it_will_be_in_sync_by_the_stop(
     replicas, expected_codes
 ) -> None:
+    """The replica in question is on broker 1, the only broker in the plan."""
     topic = Topic("t", (replicas,), min_in_sync=2)
     world = WorldWithPlacement(Placement((topic,)))
     assert world.plan_refusal_codes(is_required=True) == expected_codes
@@ -160,7 +167,10 @@ def test_restarting_only_controllers_reports_no_topic_impact() -> None:
     ],
 )
 def test_isr_margin_without_effect_is_reported(response, margin, is_reported) -> None:
-    """After a temporary failure the margin still applies, because each stop repeats the request."""
+    """The margin has no effect if the registry cannot report the placement at all (None).
+
+    After a temporary failure the margin still applies, because each stop repeats the request.
+    """
     world = WorldWithPlacement(response)
     world.plan_refusal_codes(margin=margin)
     assert ("--isr-margin has no effect in this run" in world.output) is is_reported
@@ -202,6 +212,7 @@ def test_stop_waits_until_the_partitions_tolerate_it() -> None:
     ],
 )
 def test_broker_is_not_stopped_if_partitions_may_need_it(response, expected_reason) -> None:
+    """While broker 3 is out of sync, stopping broker 1 would put clicks-0 under min ISR."""
     world = WorldWithPlacement(response)
     assert expected_reason in world.run_expecting(exit_code=3)
     assert world.stops == []
@@ -255,6 +266,7 @@ def test_raised_min_isr_blocks_the_stop_if_availability_is_required(
 def test_accepted_replicas_on_a_fenced_broker_still_block_an_unsafe_stop(
     allows_downtime, expected_stops
 ):
+    """Broker 9 is fenced, so stopping broker 1 would leave one replica in sync instead of two."""
     under_replicated = Partition("clicks", number=0, replicas=(1, 2, 9), isr=(1, 2), leader=1)
     state = ClusterState(
         asked_at=0,
@@ -282,6 +294,7 @@ def test_accepted_replicas_on_a_fenced_broker_still_block_an_unsafe_stop(
 def test_accepted_out_of_sync_replica_does_not_block_a_stop(
     accepted_topics, expected_stops
 ) -> None:
+    """The replica on broker 9 is out of sync, but that broker is not fenced."""
     under_replicated = Partition("clicks", number=0, replicas=(1, 2, 9), isr=(1, 2), leader=1)
     state = ClusterState(
         asked_at=0, answered_at=0, sources=(1,), partitions=1, under_replicated=(under_replicated,)

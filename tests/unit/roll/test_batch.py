@@ -62,6 +62,7 @@ def test_most_severe_error_decides_the_result_of_a_batch(
 
 
 def test_unsent_stop_is_retried_only_if_nothing_worse_happened() -> None:
+    """The caller retries a batch only if its combined error has the code "stop-not-sent"."""
     with pytest.raises(EndedEarly) as raised:
         raise_all(
             errors={

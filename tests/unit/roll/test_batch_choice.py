@@ -83,6 +83,7 @@ class FakeRegistry:
 def test_brokers_are_batched_only_if_every_partition_is_known_to_tolerate_it(
     registry, rule, expected_ids
 ) -> None:
+    """Six brokers are spread over three racks, and brokers 1 and 4 share a rack."""
     watch = ClusterWatch(
         expected={}, registry=registry, metrics={}, clock=WorldClock(), availability_rule=rule
     )  # type: ignore[arg-type]
@@ -121,6 +122,7 @@ def test_current_quorum_leader_is_restarted_after_the_other_voters() -> None:
 
 
 def test_max_unavailable_is_capped_below_the_number_of_brokers() -> None:
+    """There are six brokers. The cap is at least 1, and dedicated controllers do not raise it."""
     six_at_a_time = AvailabilityRule(max_unavailable=6)
 
     assert cap_max_unavailable(six_at_a_time, BROKERS).max_unavailable == 5
@@ -138,6 +140,7 @@ def test_batching_is_refused_if_the_replica_placement_is_unknown() -> None:
     assert isinstance(prediction, Problem)
     assert "no broker answers. Fix this, or remove --max-unavailable" in prediction.text
 
+    # Restarting the six brokers one at a time needs no placement.
     serial_prediction = plan_batches(
         placement="no broker answers", quorum=None, rule=ONE_AT_A_TIME, plan=BROKERS
     )
@@ -146,6 +149,12 @@ def test_batching_is_refused_if_the_replica_placement_is_unknown() -> None:
 
 
 def test_plan_shows_the_batches_and_the_time_saved() -> None:
+    """The racks are brokers 1 and 4, 2 and 5, and 3 and 6.
+
+    The single-rack topic is only on 1 and 4, so that pair is split. Health checks take 110 s before
+    each batch and after the last.
+    """
+
     def plan_lines(rule: AvailabilityRule, plan: list[Broker]) -> list[str]:
         prediction = plan_batches(
             placement=Placement((RACK_AWARE_TOPIC, SINGLE_RACK_TOPIC)),
@@ -162,4 +171,5 @@ def test_plan_shows_the_batches_and_the_time_saved() -> None:
     assert "instead of 12 min 50 s. Expected batches: 1 | 2,5 | 3,6 | 4" in batches_line
     assert isr_line.endswith("with 3 or more replicas keeps at least 2 in sync")
     assert plan_lines(ONE_AT_A_TIME, BROKERS) == []
+    # Brokers 1 to 3 share a partition, so no two of them can be stopped together.
     assert plan_lines(TWO_AT_A_TIME, BROKERS[:3])[0].startswith("--max-unavailable saves no time: ")

@@ -179,6 +179,10 @@ def test_lock_that_another_run_has_taken_is_not_waited_for() -> None:
 
 
 def test_after_a_lost_lock_only_planned_hosts_are_queried_and_then_disconnected() -> None:
+    """Broker 3 is outside the plan and refuses SSH, so querying its host would fail the run.
+
+    The first pre-stop task runs for broker 1, when the connection to broker 2 must be closed again.
+    """
     faults = (
         Fault(FaultKind.LOCK_SESSION_EXPIRES, delay_s=4.0),
         Fault(FaultKind.SSH_REFUSED, node_index=2, duration_s=FOREVER),
@@ -199,6 +203,7 @@ def test_after_a_lost_lock_only_planned_hosts_are_queried_and_then_disconnected(
 
 
 def test_broker_with_an_unknown_original_jvm_is_not_treated_as_restarted() -> None:
+    """If the run concluded that another user had restarted the broker, it would skip the stop."""
     world = SingleRestartWorld()
 
     def forget_original_jvms() -> None:
@@ -211,6 +216,7 @@ def test_broker_with_an_unknown_original_jvm_is_not_treated_as_restarted() -> No
 
 
 def test_stop_that_is_not_safe_is_postponed_until_the_time_limit() -> None:
+    """The plan has broker 2, a voter that the quorum needs while voter 3 lags."""
     voter_3_lags = three_voter_state(3)
     world = world_with_gate_states(voter_3_lags)
 
@@ -267,6 +273,7 @@ def test_stop_is_sent_at_most_8_s_after_the_lock_check() -> None:
 
 
 def test_no_stop_is_sent_if_the_window_ends_while_the_report_is_written() -> None:
+    """The health checks take 5 s, so the 3 s write ends after the 7 s window."""
     world = SingleRestartWorld(
         HEALTHY_BROKER,
         Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=3.0),
@@ -281,7 +288,10 @@ def test_no_stop_is_sent_if_the_window_ends_while_the_report_is_written() -> Non
 
 @pytest.mark.parametrize("refused_stops", [0, 2])
 def test_signal_that_prevents_a_stop_sets_the_exit_code(refused_stops: int) -> None:
-    """This also holds for the last of the three attempts, and no further retry is announced."""
+    """SIGTERM arrives just before the first or the last of three attempts to send the stop.
+
+    Only the earlier attempts, whose SSH connection fails, announce a retry.
+    """
     world = SingleRestartWorld()
     world.machine.refused_stops = refused_stops
 

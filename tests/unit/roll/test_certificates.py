@@ -51,6 +51,11 @@ class TlsWorld(World):
 def test_certificates_installed_by_tasks_are_checked_after_the_first_batch(
     tmp_path, days_from_now, is_valid
 ):
+    """Four brokers are restarted in pairs.
+
+    After a restart, the host's date is ``days_from_now`` ahead. An invalid certificate aborts the
+    run after one pair, and leaves all four to be resumed.
+    """
     chain = chain_of(CertificateAuthority(tmp_path, days=900).issue("broker", days=100))
     now = time.time()
     tls_before = node_tls_with(chain, now)
@@ -77,6 +82,9 @@ def test_certificates_installed_by_tasks_are_checked_after_the_first_batch(
 @pytest.mark.parametrize("has_tasks", [True, False], ids=["after a restart", "before a stop"])
 @pytest.mark.parametrize("is_readable", [True, False])
 def test_node_whose_certificates_cannot_be_read_gets_a_warning(tmp_path, has_tasks, is_readable):
+    """Tasks may replace certificates (``may_change``), so a run with tasks checks them after each
+    restart instead of before each stop. Either way, each of the four brokers gets its own
+    warning."""
     chain = chain_of(CertificateAuthority(tmp_path).issue("broker"))
     tls_before = replace(node_tls_with(chain, time.time()), may_change=has_tasks)
     tls_after = tls_before if is_readable else NodeTls(unchecked="timed out")

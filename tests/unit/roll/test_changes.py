@@ -45,6 +45,7 @@ def test_change_is_planned_once_and_confirmed_for_each_broker():
 
 
 def test_lost_retention_line_is_refused_with_its_topics():
+    """The cluster's only topic is named "topic"."""
     world = FileWorld(running=LONG_RETENTION, in_file={})
     with pytest.raises(Refused):
         world.make_roll()
@@ -92,6 +93,7 @@ def test_edit_is_not_reported_as_unplanned_if_the_plan_could_not_compare():
 
 
 def test_failed_read_after_the_restart_is_retried():
+    """Only the retry can find that the retention line is gone, which causes exit code 5."""
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, plan_size=1)
     world.can_read_file = False
     world.fail_settings_requests({2, 3})  # Request 1 is sent by the preflight.
@@ -118,6 +120,10 @@ def test_single_edit_to_the_default_finishes_on_an_unchecked_host(reboot):
 
 
 def test_planned_default_survives_an_upgrade_that_removes_another_line():
+    """A default value in a file that has lost other lines normally suggests a replaced file.
+
+    Here the plan has already shown the new retention, so the run accepts it.
+    """
     protocol_setting = {"inter.broker.protocol.version": "3.6"}
     world = FileWorld(
         running=LONG_RETENTION | protocol_setting,
@@ -132,6 +138,7 @@ def test_planned_default_survives_an_upgrade_that_removes_another_line():
 @pytest.mark.parametrize("can_read_file", [True, False], ids=["checked", "unchecked"])
 @pytest.mark.parametrize("post_stop", [UPGRADE, None], ids=["by a task", "by the start"])
 def test_single_edit_to_the_default_finishes_at_any_moment(post_stop, can_read_file):
+    """The retention is edited after the stop. No line is lost, so the run only warns."""
     world = world_with_replaced_file(OPERATOR_FILE | DEFAULT_RETENTION, post_stop=post_stop)
     world.can_read_file = can_read_file
 
@@ -149,6 +156,7 @@ def test_kafka_sample_file_is_refused_even_if_no_line_was_removed():
 
 
 def test_replaced_file_is_reported_with_its_other_harmful_changes():
+    """The three extra settings are missing from the file, but losing "a.b" is harmless."""
     extra_settings = {"min.insync.replicas": "2", "authorizer.class.name": "Authorizer", "a.b": "c"}
     world = FileWorld(
         running=OPERATOR_FILE | extra_settings, in_file=OPERATOR_FILE | DEFAULT_RETENTION
@@ -166,6 +174,7 @@ def test_replaced_file_is_reported_with_its_other_harmful_changes():
 
 
 def test_file_that_may_be_the_old_one_is_not_reported_as_unchanged():
+    """The hosts report that the file they checked may not be the one that the next start reads."""
     world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION)
 
     def mark_file_as_uncertain(machine):
@@ -182,6 +191,7 @@ def test_file_that_may_be_the_old_one_is_not_reported_as_unchanged():
 
 
 def test_default_in_a_file_that_lost_other_lines_is_refused():
+    """The missing num.io.threads suggests that the file was replaced instead of edited."""
     with pytest.raises(Refused):
         FileWorld(
             running=LONG_RETENTION | {"num.io.threads": "3"}, in_file=DEFAULT_RETENTION
@@ -195,6 +205,7 @@ def test_single_edit_after_the_preflight_is_not_blamed_on_the_upgrade():
 
 
 def test_check_on_the_host_gets_a_second_attempt_before_the_stop():
+    """Only the second attempt can find that the retention line is gone, and prevent the stop."""
     world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION, plan_size=1)
     # The first read fails, and later reads find an empty file.
     files = iter([None, {}])
@@ -205,6 +216,7 @@ def test_check_on_the_host_gets_a_second_attempt_before_the_stop():
 
 
 def test_setting_is_not_reported_as_dropped_if_the_version_stays():
+    """The installed Kafka does not know the setting, but no upgrade can have removed it."""
     name = "leader.replication.throttled.rate"
     world = FileWorld(running={name: "5"}, in_file={})
     for host, readiness in zip(world.hosts, world.preflight_results, strict=True):
@@ -235,6 +247,7 @@ def test_upgrade_that_keeps_the_file_prints_no_warning():
 
 
 def test_timeout_in_the_preflight_is_retried():
+    """The first request times out, so only a retry can find the lost line and refuse the run."""
     world = FileWorld(running=LONG_RETENTION, in_file={}, plan_size=1)
     world.fail_settings_requests({1})
     with pytest.raises(Refused):
@@ -242,6 +255,7 @@ def test_timeout_in_the_preflight_is_retried():
 
 
 def test_settings_that_the_preflight_could_not_read_are_read_before_the_stop():
+    """Requests 1 to 3 are the preflight's attempts. Request 4 reveals the lost retention line."""
     world = FileWorld(running=LONG_RETENTION, in_file={}, plan_size=1)
     world.fail_settings_requests({1, 2, 3})
 
@@ -321,6 +335,7 @@ def test_installed_kafka_is_shown_if_it_is_not_the_running_one(
 
 @pytest.mark.parametrize("change_after_stop", ["new topic", "unreadable topics"])
 def test_line_that_was_harmless_before_the_stop_stays_accepted(change_after_stop):
+    """Before the stop, the only topic has its own retention, so losing the line is harmless."""
     world = FileWorld(running=LONG_RETENTION, in_file={}, post_stop=UPGRADE)
 
     def topic_settings(_names):

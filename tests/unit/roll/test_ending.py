@@ -79,6 +79,7 @@ def test_summary_is_printed_despite_an_absent_controller_with_an_unknown_host() 
 
 
 def test_signal_ends_a_run_at_once_if_its_brokers_are_up() -> None:
+    """The signal arrives during the health checks, when the first broker is already back."""
     world = World(Schedule(check_count=6, signals=(Signal(after_stop=1, delay_s=20.0),)))
 
     result = world.run()
@@ -89,6 +90,10 @@ def test_signal_ends_a_run_at_once_if_its_brokers_are_up() -> None:
 
 
 def test_final_check_takes_3_s_after_a_second_signal_if_the_registry_hangs() -> None:
+    """Broker 2 is still starting when both signals arrive.
+
+    Broker 1 has crashed, and the registry stops responding just after the second signal.
+    """
     faults = (
         Fault(FaultKind.CRASHES, after_stop=2),
         Fault(FaultKind.REGISTRY_UNREACHABLE, after_stop=2, delay_s=31.5, duration_s=99.0),
@@ -107,6 +112,11 @@ def test_final_check_takes_3_s_after_a_second_signal_if_the_registry_hangs() -> 
 def test_late_broker_does_not_hide_that_a_foreign_kafka_was_stopped(
     culprit_id: int, late_id: int
 ) -> None:
+    """Both brokers restart together.
+
+    The culprit's stop command also stops a node of another cluster. The late broker misses the 60 s
+    limit, but is back before the culprit is.
+    """
     also_stops_foreign_node = BrokerBehaviour(
         exits_after_s=50.0,
         log_recovery_s=50.0,
@@ -134,6 +144,7 @@ def test_late_broker_does_not_hide_that_a_foreign_kafka_was_stopped(
 def test_stopped_foreign_kafka_is_reported_if_the_broker_on_its_host_is_late(
     registers_after_s, max_unavailable, expected_code
 ):
+    """The time limit is 60 s. The foreign Kafka is a node of another cluster on the same host."""
     late_broker = BrokerBehaviour(
         registers_after_s=registers_after_s, stop=CommandBehaviour(stops_nodes=OWN_AND_FOREIGN_NODE)
     )
@@ -207,6 +218,7 @@ def stop_all_then_hit_a_bug(world: World) -> tuple[str, list[int]]:
 def test_after_a_bug_the_start_is_retried_every_15_s_until_the_time_limit(
     start_attempts: Sequence[CommandBehaviour], expected_delays_s: list[int], expected_text: str
 ) -> None:
+    """The time limit is 60 s. The delays are measured from the bug to each start command."""
     message, start_delays_s = stop_all_then_hit_a_bug(
         SingleRestartWorld(replace(SLOW_BROKER, start_attempts=tuple(start_attempts)))
     )

@@ -90,6 +90,7 @@ def test_hooks_run_at_the_right_step_and_their_output_is_shown() -> None:
 def test_failed_hook_aborts_the_run_and_the_resume_command_includes_its_broker(
     failing_hook: str, expected_stopped_ids: list[int], state: str
 ) -> None:
+    """The --before-stop command is `fetch {id}`, and the --after-start command is `verify {id}`."""
     world = HookWorld(failing_hook)
 
     assert world.restart_two_brokers(*HOOK_OPTIONS).exit_code == 4
@@ -114,6 +115,11 @@ def test_preflight_refuses_a_command_that_cannot_run(program: str, option: str) 
 
 
 def test_task_timeout_limits_only_the_time_that_a_broker_is_down() -> None:
+    """Each hook takes 20 s.
+
+    `fetch` runs before the stop, so it may exceed the 5 s timeout. `install` runs while the broker
+    is down, so it times out.
+    """
     world = HookWorld()
     assert world.restart_two_brokers(*HOOK_OPTIONS, "--task-timeout", "5").exit_code == 4
     assert "`install 1` failed" in world.console.errors[-2]

@@ -93,6 +93,7 @@ COMBINED_MODE = replace(THREE_BROKERS, brokers=(HEALTHY_BROKER,) * 4, combined=T
 def test_plan_shows_node_roles_and_the_order_of_the_selected_nodes(
     schedule, option, expected_stopped_ids, expected_rows
 ) -> None:
+    """The voters are controllers 4 to 6, or brokers 1 to 3 in combined mode. The first leads."""
     world = CliWorld(schedule)
 
     assert world.run_cli(option).exit_code == 0
@@ -182,6 +183,7 @@ def test_reboot_is_refused_if_the_host_output_cannot_be_parsed() -> None:
 
 
 def test_reboot_is_refused_on_a_host_with_a_node_of_another_cluster() -> None:
+    """The simulated node of the other cluster has pid 77."""
     world = CliWorld(THREE_BROKERS)
     world.machines[1].has_foreign_node = True
 

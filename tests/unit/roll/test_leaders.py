@@ -32,6 +32,7 @@ def wait_for_leaders(elections: Elections, clock: WorldClock) -> Elected:
 
 
 def test_election_is_repeated_until_every_preferred_leader_is_back() -> None:
+    """Broker 1 is the preferred leader of both partitions."""
     # Each response lists the partitions that another broker still leads.
     elections = Elections([PARTITION_0, PARTITION_1], NO_RESPONSE, [PARTITION_1], [])
     result = wait_for_leaders(elections, WorldClock())
@@ -91,9 +92,8 @@ def test_no_election_for_a_controller_or_an_externally_restarted_broker() -> Non
 
 
 def test_failed_election_does_not_abort_the_roll() -> None:
-    world = run_with_elections(
-        [PARTITION_0]
-    )  # Every election leaves this partition with another leader.
+    # Every election leaves this partition, t-0, with another leader.
+    world = run_with_elections([PARTITION_0])
     (line,) = world.lines_with("leaders-not-elected")
 
     assert "other brokers still lead 1 partition: t-0. The run continues" in line
@@ -154,6 +154,7 @@ def test_preflight_reports_why_leaders_cannot_be_elected(response, expected_reas
     ],
 )
 def test_election_is_retried_for_at_most_30_s(responses, expected_result, expected_wait_s) -> None:
+    """Each response lists the partitions that another broker leads. Requests are 0.5 s apart."""
     clock = WorldClock()
     started_at = clock.now()
 
@@ -162,6 +163,10 @@ def test_election_is_retried_for_at_most_30_s(responses, expected_result, expect
 
 
 def test_broker_that_keeps_losing_its_leadership_ends_the_run() -> None:
+    """Each failed health check causes another election.
+
+    The first election and the three after a loss of leadership make eight requests.
+    """
     world = SingleRestartWorld()
     # Each election takes two requests: one moves the partition, and one confirms the result.
     elections = Elections(*[[PARTITION_0], []] * 9)

@@ -107,12 +107,17 @@ def test_time_before_and_after_the_election_share_one_limit() -> None:
 
 
 def test_broker_that_loses_its_leadership_during_the_streak_is_elected_again() -> None:
+    """The second election follows the external restart of broker 1.
+
+    A full streak of healthy checks must separate that election from the stop of broker 2.
+    """
     world = make_world(faults=(Fault(FaultKind.RESTARTED_EXTERNALLY, after_stop=1, delay_s=60.0),))
     world.run_cli(ELECT_OPTION, "--broker-ids", "1,2")
     assert world.registry.elected_at[1] + STREAK_S <= world.stops[1].at
 
 
 def test_election_that_has_failed_is_not_repeated_for_each_streak() -> None:
+    """The metadata outage interrupts the healthy checks, so a second streak begins."""
     world = make_world(
         faults=(Fault(FaultKind.METADATA_UNREADABLE, after_stop=1, delay_s=90.0, duration_s=15.0),)
     )
@@ -137,6 +142,8 @@ def test_election_that_has_failed_is_not_repeated_for_each_streak() -> None:
 def test_canary_prompt_reports_the_leadership_of_the_canary(
     arguments: tuple[str, ...], expected_text: str
 ) -> None:
+    """Each broker is the preferred leader of four partitions, but after a restart it leads none
+    until an election. There is no terminal, so the run exits with code 4 after the canaries."""
     world = make_world()
 
     assert world.run_cli("--canary", *arguments).exit_code == 4
@@ -145,6 +152,7 @@ def test_canary_prompt_reports_the_leadership_of_the_canary(
 
 
 def test_canary_prompt_is_reached_even_if_the_leaders_are_unknown() -> None:
+    """There is no terminal, so the run exits with code 4 instead of prompting."""
     world = make_world()
     world.registry.is_unresponsive = True
 
@@ -154,6 +162,7 @@ def test_canary_prompt_is_reached_even_if_the_leaders_are_unknown() -> None:
 
 
 def test_leadership_counts_the_partitions_for_which_a_broker_is_preferred() -> None:
+    """The first replica of a partition is its preferred leader."""
     partitions = (
         FakePartition(replicas=(1, 2), isr=(1, 2), leader=1),
         FakePartition(replicas=(1, 2), isr=(1, 2), leader=2),

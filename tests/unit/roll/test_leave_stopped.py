@@ -138,6 +138,7 @@ def test_check_before_the_start_is_repeated_if_it_gets_no_response():
 
 
 def test_report_of_an_earlier_run_does_not_advise_a_start_that_loses_data(tmp_path):
+    """A new run that takes over the report file warns about the data loss that it records."""
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
 
     world.run()
@@ -155,6 +156,10 @@ def test_report_of_an_earlier_run_does_not_advise_a_start_that_loses_data(tmp_pa
 
 
 def test_internal_error_in_the_same_batch_does_not_start_a_broker_that_was_left_stopped():
+    """Brokers 1 and 3 form a batch, and the error hits broker 3.
+
+    A start would give broker 1 a second JVM.
+    """
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION,
         brokers=(HEALTHY_BROKER,) * 4,
@@ -168,6 +173,7 @@ def test_internal_error_in_the_same_batch_does_not_start_a_broker_that_was_left_
 
 
 def test_broker_that_a_package_has_started_is_stopped():
+    """The broker has run with the bad file, so the steps move data out of its log.dirs, /data/1."""
     world = with_package_autostart(world_with_replaced_file(FILE_WITHOUT_RETENTION))
     assert "out of /data/1 on n1" in run_until_left_stopped(world, expected_stops=2)
     assert world.starts == []
@@ -186,7 +192,7 @@ def test_broker_that_a_package_has_started_is_stopped():
 )
 def test_broker_that_has_started_without_a_line_is_stopped(schedule):
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, **schedule)
-    # After a task, a readable file would reveal the loss before the broker is started.
+    # The file is checked after post-stop tasks. Hide it from that check, so that the broker starts.
     world.can_read_file = not world.tasks.post_stop
 
     assert "out of /data/1 on n1" in run_until_left_stopped(world, expected_stops=2)
@@ -222,6 +228,7 @@ def test_broker_that_is_still_starting_at_the_limit_is_stopped():
 
 
 def test_unit_that_would_restart_a_failed_process_is_stopped():
+    """No process is running, but a second stop command must cancel systemd's pending restart."""
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION,
         brokers=(BrokerBehaviour(restarts_on_crash=True), HEALTHY_BROKER, HEALTHY_BROKER),
@@ -240,6 +247,7 @@ def test_unit_that_would_restart_a_failed_process_is_stopped():
 
 
 def test_recovery_steps_keep_the_old_log_directory_if_log_dirs_was_also_lost():
+    """The sample file changes log.dirs from /data/1 to /tmp/kafka-logs, so /data/1 is intact."""
     world = world_with_replaced_file(KAFKA_SAMPLE_FILE, post_stop=None)
 
     steps = run_until_left_stopped(world, expected_stops=2)
@@ -251,6 +259,7 @@ def test_recovery_steps_keep_the_old_log_directory_if_log_dirs_was_also_lost():
 
 
 def test_broker_that_comes_back_after_the_limit_is_stopped_too():
+    """Brokers 1 and 3 form a batch. Broker 1 joins after the 60 s limit, while 3 still recovers."""
     behaviours = (
         BrokerBehaviour(registers_after_s=80),
         HEALTHY_BROKER,
@@ -282,6 +291,7 @@ def test_guard_does_not_start_the_broker_if_the_tool_is_killed_during_the_second
 
 
 def test_guard_is_dismissed_after_an_ssh_cut_during_the_upgrade():
+    """Unless it is dismissed, a guard that has lost its connection starts the broker."""
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     finish_task = world.on_task_finished
 
@@ -394,6 +404,7 @@ def test_stop_is_retried_while_the_host_is_unreachable():
 
 
 def test_report_has_no_command_that_starts_the_broker():
+    """The start command is commented out, so that a script cannot run it by accident."""
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     outcomes = []
     world.report.end = outcomes.append
@@ -463,6 +474,11 @@ def test_each_new_process_gets_one_request_for_its_settings():
 
 
 def test_settings_of_a_second_new_process_are_also_checked():
+    """During the long task, the broker is started twice.
+
+    Only the second process lacks the retention line, and it must be stopped within 5 s of joining
+    the cluster.
+    """
     world = world_with_replaced_file(
         OPERATOR_FILE, post_stop=TaskBehaviour(duration_s=300, on_host=True), plan_size=1
     )
@@ -490,6 +506,10 @@ def lose_retention_line_only_on_broker_1(world):
 
 @pytest.mark.parametrize("joins_after_s", [2, 500], ids=["joins", "still starting"])
 def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(joins_after_s):
+    """Broker 1 is left stopped.
+
+    Another process starts it while broker 3, in the same batch, is still recovering its logs.
+    """
     behaviours = (
         BrokerBehaviour(registers_after_s=joins_after_s),
         HEALTHY_BROKER,
@@ -515,6 +535,8 @@ def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(join
 
 
 def test_broker_that_a_task_starts_twice_is_stopped_twice():
+    """The planned stop is followed by one stop for each start: after 60 s, and at the task's
+    end."""
     world = with_package_autostart(
         world_with_replaced_file(
             FILE_WITHOUT_RETENTION, post_stop=TaskBehaviour(duration_s=200, on_host=True)
@@ -591,6 +613,8 @@ def test_secret_in_a_step_is_masked_in_the_report():
 
 @pytest.mark.parametrize("exits_after_s", [21, 50])
 def test_broker_that_our_slow_start_command_starts_again_is_stopped_again(exits_after_s):
+    """The planned stop is followed by two more: one after the package starts the broker, and one
+    after the run's own start command takes effect."""
     slow_start = BrokerBehaviour(
         start_attempts=(CommandBehaviour(effect_after_s=20, exits_after_s=exits_after_s),)
     )
@@ -603,6 +627,7 @@ def test_broker_that_our_slow_start_command_starts_again_is_stopped_again(exits_
 
 
 def test_failed_second_stop_is_not_waited_for_twice():
+    """The second stop has no effect, and no third is sent when the slow start command exits."""
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION,
         post_stop=None,
@@ -623,6 +648,7 @@ def test_failed_second_stop_is_not_waited_for_twice():
 
 
 def test_confirmed_stop_is_still_reported_if_the_host_later_becomes_unreachable():
+    """Broker 3 keeps the batch running until the host of broker 1 has become unreachable."""
     behaviours = (
         HEALTHY_BROKER,
         HEALTHY_BROKER,

@@ -48,6 +48,11 @@ def fail_marker_reads(world, error, count=1000):
 
 
 def test_marker_is_read_again_until_that_succeeds():
+    """The marker records that broker 2 locked its clients out.
+
+    A run that has read the marker restarts only that broker, and aborts because the lockout
+    persists.
+    """
     world = world_with_recorded_lockout()
     fail_marker_reads(world, RegistryUnavailable("timed out"), count=5)
 
@@ -56,6 +61,7 @@ def test_marker_is_read_again_until_that_succeeds():
 
 
 def test_resume_command_that_ignores_a_lockout_of_the_last_broker_clears_it():
+    """The first run records a lockout by broker 4. A run for broker 3 must keep that record."""
     world = world_that_locks_clients_out()
 
     assert world.run_cli(*SHORT_RUN, "--watch-clients", "--broker-ids=4").exit_code == 4
@@ -100,6 +106,7 @@ def test_run_that_cannot_read_the_marker_does_not_overwrite_it(error, options):
     [("1-4", "only broker 2 (n2)", 3), ("3,4", "no broker", 2)],
 )
 def test_dry_run_says_which_brokers_would_wait(broker_ids, restarted, waiting_count):
+    """The marker records that broker 2 locked its clients out, so all other brokers must wait."""
     world = world_with_recorded_lockout()
     world.arguments = ("--dry-run", f"--broker-ids={broker_ids}")
     outcome = check_dry_run(world.make_roll(), lock_holder="")
@@ -112,6 +119,7 @@ def test_dry_run_says_which_brokers_would_wait(broker_ids, restarted, waiting_co
 
 @pytest.mark.parametrize("options", [(), ("--watch-clients",), ("--elect-preferred-leaders",)])
 def test_plan_says_whether_leaders_will_be_elected(options):
+    """--watch-clients implies --elect-preferred-leaders."""
     world = world_that_locks_clients_out()
     world.arguments = options
     world.make_roll()

@@ -47,6 +47,7 @@ def assert_first_broker_is_left_stopped(world):
 
 @pytest.mark.parametrize("offset", [0, 499])
 def test_broker_whose_offsets_fell_back_is_left_stopped(offset):
+    """Broker 1 keeps topic-0 in /data/1. A drop below half of the old offset, 1000, is a loss."""
     ending = assert_first_broker_is_left_stopped(
         single_replica_cluster(offset_after_restart=offset)
     )
@@ -120,6 +121,7 @@ def test_empty_broker_is_stopped_even_if_its_settings_cannot_be_read():
 
 @pytest.mark.parametrize("offset", [0, None], ids=["on this broker", "on another broker"])
 def test_recreated_topic_is_not_treated_as_data_loss(offset):
+    """The topic gets a new id with each stop, as if it had been deleted and created again."""
     world = single_replica_cluster(offset_after_restart=offset)
     world.topic_id = lambda: f"created after {len(world.stops)} stops"
 
@@ -137,6 +139,7 @@ def test_topic_that_gets_its_first_id_from_an_upgrade_is_still_compared():
 
 @pytest.mark.parametrize("fails_after_restart", [False, True], ids=["before", "after"])
 def test_unreadable_offsets_only_cause_a_warning(fails_after_restart):
+    """Each of the three brokers gets one warning."""
     world = single_replica_cluster(offset_after_restart=0)
     offset_of = world.high_watermark_of
 
@@ -154,6 +157,7 @@ def test_unreadable_offsets_only_cause_a_warning(fails_after_restart):
 
 
 def test_failed_request_before_the_stop_is_retried():
+    """Without the old offset from the retry, the run could not detect the loss."""
     world = single_replica_cluster(offset_after_restart=0)
     offset_of = world.high_watermark_of
 
@@ -197,6 +201,7 @@ def test_replicated_cluster_gets_no_request_for_offsets():
 
 @pytest.mark.parametrize("code", ["reboot-loses-data", "stop-loses-data"])
 def test_loss_that_the_plan_warned_about_only_causes_a_warning(code):
+    """All three brokers come back empty, and each gets one warning."""
     world = single_replica_cluster(offset_after_restart=0)
     for host, readiness in zip(world.hosts, world.preflight_results, strict=True):
         with_warning = replace(readiness, warnings=(Problem("under /tmp", code=code),))

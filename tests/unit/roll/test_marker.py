@@ -75,6 +75,7 @@ def make_marker(store: FakeMarkerStore, *unfinished: UnfinishedRestart) -> Recov
 
 
 def test_marker_gives_the_next_run_the_broker_user_time_and_start_command() -> None:
+    """`make_marker` writes as user ann on host ops1, with pid 7."""
     store = FakeMarkerStore()
     make_marker(store).add([BROKER_2])
     (line,) = describe_left_down(read(store.text), start_command=lambda node: f"start {node.id}")
@@ -95,6 +96,7 @@ def test_broker_is_not_reported_down_if_it_is_a_member_or_another_run_is_active(
     assert store.down_ids(members=[1, 2, 101]) == [3]
     assert store.down_ids(members=[1, 2, 3, 101]) == []
 
+    # The lock holder may still be restarting broker 3, unless the lock is known to be free.
     store.holder = "ann on ops1"
     assert store.down_ids(members=[1, 2, 101]) == []
     assert store.down_ids(members=[1, 2, 101], is_free=True) == [3]
@@ -137,6 +139,7 @@ def test_broker_that_an_earlier_run_left_down_stays_in_the_marker() -> None:
 
 
 def test_unchanged_marker_is_not_rewritten() -> None:
+    """Only the first removal of broker 2 changes the marker, and leaves it empty."""
     written_texts: list[str] = []
     marker = RecoveryMarker([BROKER_2_LEFT_DOWN], write=written_texts.append)
     for node in BROKER_3, BROKER_2, BROKER_2:
@@ -222,7 +225,11 @@ def test_failed_marker_write_is_retried_with_the_next_update(
 def test_successful_run_clears_the_marker_of_an_earlier_run(
     behaviour, unplanned_brokers, expected_exit_code, expected_text, expected_in_marker
 ) -> None:
-    """If the cluster is healthy without broker 2, no partition has a replica on that broker."""
+    """An earlier run left broker 2 down, and this run restarts broker 1.
+
+    Success clears the entry even if broker 2 is still missing: the cluster is healthy, so no
+    partition needs that broker.
+    """
     world = SingleRestartWorld(behaviour, unplanned_brokers=unplanned_brokers)
     store = FakeMarkerStore(text_of([BROKER_2_LEFT_DOWN]))
     world.marker = make_marker(store, BROKER_2_LEFT_DOWN)
@@ -265,6 +272,7 @@ def test_losses_of_a_whole_rack_fit_into_the_marker():
 @pytest.mark.parametrize("lost_setting", ["log.retention.hours", "log.dirs"])
 @pytest.mark.parametrize("topic_count", [1, 1000])
 def test_details_are_dropped_before_any_broker(lost_setting, topic_count):
+    """Ten full records exceed the marker's size limit, so they are shortened until all ten fit."""
     losses = []
     for number in range(10):
         log_dirs = tuple(f"/var/lib/kafka/broker-{number}/disk-{disk}/logs" for disk in range(12))

@@ -100,6 +100,7 @@ def test_record_of_a_broker_that_is_not_back_shows_whether_it_is_complete(
     tasks: dict[str, TaskBehaviour],
     is_complete: bool,
 ) -> None:
+    """A record is complete if the broker needs no further restart when the run is resumed."""
     world = restart_first_broker(behaviour, *faults, **tasks)
     (record,) = world.roll.progress.records
 
@@ -111,6 +112,7 @@ def test_record_of_a_broker_that_is_not_back_shows_whether_it_is_complete(
 def test_unconfirmed_stop_is_resumed_only_if_there_are_post_stop_tasks(
     has_task: bool,
 ) -> None:
+    """The process outlives the 60 s time limit, so its post-stop tasks are skipped."""
     world = SingleRestartWorld(BrokerBehaviour(exits_after_s=80.0))
     if has_task:
         world.post_stop.append(Task(RAISE_ERROR))
@@ -125,6 +127,7 @@ def test_unconfirmed_stop_is_resumed_only_if_there_are_post_stop_tasks(
 
 @pytest.mark.parametrize("has_task", [False, True])
 def test_early_external_start_fails_the_run_only_if_there_are_tasks(has_task: bool) -> None:
+    """The broker is started while the tool is suspended. The task would fail if it were run."""
     tool_suspended = Fault(FaultKind.TOOL_SUSPENDED, after_stop=1, delay_s=0.2, duration_s=9.0)
     world = SingleRestartWorld(
         BrokerBehaviour(stop=CommandBehaviour()), tool_suspended, STARTED_EARLY
@@ -150,6 +153,7 @@ def test_without_tasks_an_early_start_may_run_any_kafka_version() -> None:
 
 
 def test_no_task_runs_if_the_guard_might_start_the_broker_meanwhile() -> None:
+    """The SSH cut disconnects the guard. The task would cause "task-failed" if it were run."""
     world = SingleRestartWorld(HEALTHY_BROKER, Fault(FaultKind.SSH_CUT, after_stop=1, delay_s=1.0))
     world.post_stop.append(Task(RAISE_ERROR))
 

@@ -148,6 +148,10 @@ def test_outcome_has_the_expected_exit_code_and_commands(
     expected_code: str,
     expected_commands: str,
 ) -> None:
+    """The fake commands are "again IDS" to resume, "start HOST", and "show HOST" for the status.
+
+    ``touched`` means that the run has stopped a broker or run a task.
+    """
     outcome = outcome_of(ended_by, state)
 
     assert outcome.status == expected_exit_code
@@ -177,6 +181,7 @@ def test_fate_of_a_broker_that_is_not_back_follows_its_status(
 
 
 def test_broker_stopped_by_the_command_of_another_broker_is_treated_as_stopped() -> None:
+    """Such a broker has no restart of its own."""
     assert fate_if_not_back(Record(NODES[0]), restart=None, ended_by=BROKER_DOWN) is Fate.STOPPED
 
 

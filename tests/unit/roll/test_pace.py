@@ -109,6 +109,7 @@ def window(left_s: float) -> Window:
 def test_resume_command_keeps_the_remaining_canaries_and_window(
     original_option, pace, expected_option
 ) -> None:
+    """``pace`` is what remains when the run stops. Each window ends on 2026-12-18 at 06:00 UTC."""
     call = Call("krr", parse(["-t", "main", *original_option.split(), "--pause", "60"]).typed)
     expected_parts = ["krr -t main --pause 60", *expected_option.split(), "--broker-ids 3"]
     assert resume_line(call, began=None, ids=[3], pace=pace) == " ".join(expected_parts)
@@ -127,6 +128,7 @@ def test_resume_command_keeps_if_newer_only_after_a_lockout():
 
 
 def test_plan_warns_if_the_window_is_too_short() -> None:
+    """The last stop is due after 390 s: three streaks of 110 s and two pauses of 30 s."""
     pace = Pace(canary=0, pause=30, window=window(left_s=390))
     lines, warnings = describe_pace(pace, HEALTH_RULE, nodes=3, batches=3, asks=True)
 
@@ -137,6 +139,7 @@ def test_plan_warns_if_the_window_is_too_short() -> None:
 
 
 def test_plan_does_not_warn_if_the_window_is_just_long_enough() -> None:
+    """The last stop is due after 390 s: three streaks of 110 s and two pauses of 30 s."""
     pace = Pace(canary=0, pause=30, window=window(left_s=391))
     lines, warnings = describe_pace(pace, HEALTH_RULE, nodes=3, batches=3, asks=True)
 
@@ -179,6 +182,7 @@ def test_plan_describes_what_happens_after_the_canaries() -> None:
 def test_canary_prompt_follows_a_summary_of_the_canary_restarts(
     canary, expected_summary, expected_prompt
 ) -> None:
+    """Broker 1 is down for 27 s, of which 20 s are log recovery, and then catches up for 3 s."""
     slow_broker = BrokerBehaviour(log_recovery_s=20.0)
     world = World(
         Schedule(

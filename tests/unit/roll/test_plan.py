@@ -76,6 +76,7 @@ def chosen_ids(controller: int | None, **settings: Any) -> list[int]:
     ],
 )
 def test_options_select_and_order_the_nodes(settings, ids) -> None:
+    """The cluster has brokers 1, 2 and 5, and dedicated controllers 101 to 103."""
     assert chosen_ids(controller=1, **settings) == ids, settings
 
 
@@ -90,6 +91,7 @@ def test_options_select_and_order_the_nodes(settings, ids) -> None:
     ],
 )
 def test_invalid_node_selection_is_rejected(settings, error, expected_text) -> None:
+    """The cluster has brokers 1, 2 and 5, and dedicated controllers 101 to 103."""
     with pytest.raises(error, match=expected_text):
         chosen_ids(controller=None, **settings)
 
@@ -204,6 +206,7 @@ def problem_codes(
 def test_same_command_for_two_nodes_of_one_machine_is_refused_despite_aliases(
     machines, unit, refused_ids
 ) -> None:
+    """Brokers 1, 2 and 5 have different host names. ``machines`` holds their machine ids."""
     readiness = {}
     for node_id, machine in zip(BROKERS, machines, strict=True):
         process = HostProcess(
@@ -479,6 +482,11 @@ def exporter_reading(process_start_s: int, exported_start_s: int) -> MetricsRead
 def test_two_brokers_that_are_read_from_the_same_exporter_are_refused(
     broker_2_reading, refused_ids
 ) -> None:
+    """The exporters of brokers 1 and 2 report the same start time.
+
+    They are treated as one exporter only if the hosts show that the two processes started at
+    clearly different times.
+    """
     readings = {
         1: exporter_reading(process_start_s=499, exported_start_s=500),
         2: broker_2_reading,
@@ -547,6 +555,7 @@ def test_preflight_success_message_covers_only_checked_hosts() -> None:
 
 
 def test_plan_table_shows_ok_only_for_checked_hosts() -> None:
+    """The metrics of all three brokers were read, but only the host of broker 1 was checked."""
     readings = {node_id: healthy_reading(Jvm(start_ms=node_id, uptime_ms=1)) for node_id in BROKERS}
     findings = build_findings(BROKERS, readings, {1: Readiness(is_process_visible=True)})
     rows = plan_rows(
@@ -577,6 +586,7 @@ def test_widespread_problem_is_reported_once_and_a_rare_one_per_node() -> None:
         (sudo_problem.text, "command-not-allowed", "broker 700 (n700)"),
     ]
 
+    # Up to ten brokers with the same problem still get a line each.
     ten_problems = {node_id: problems[node_id] for node_id in range(1, 11)}
     assert [subject for _, subject, _ in list_problems(THOUSAND_BROKERS, ten_problems)] == [
         str(THOUSAND_BROKERS[node_id]) for node_id in ten_problems
@@ -632,6 +642,7 @@ def test_plan_shows_the_required_number_of_healthy_checks(count, expected_text) 
 def test_short_systemd_stop_timeout_is_reported_with_any_metrics_source(
     shows_process, timeout, load_state, expected_notes
 ) -> None:
+    """A controlled shutdown may take 5 min 30 s. The timeout only applies to a loaded unit."""
     unit_output = f"Id kafka.service\nTimeoutStopUSec {timeout}\nLoadState {load_state}\nend"
     shell = FakeShell({query_script("unit", "kafka"): (0, unit_output)})
     host = Host(shell, stop_command="service kafka stop", start_command="service kafka start")
@@ -714,6 +725,7 @@ def plan_warning(
 
 
 def test_listed_broker_that_is_not_registered_is_reported() -> None:
+    """The cluster file lists n1:9092 and n2:9092."""
     warning = plan_warning(TWO_BROKER_CONFIG, registered_hosts=["n1"])
 
     assert "only 1 broker, but" in warning
@@ -722,11 +734,13 @@ def test_listed_broker_that_is_not_registered_is_reported() -> None:
 
 
 def test_new_broker_does_not_hide_a_missing_one() -> None:
+    """The cluster file lists n1 and n2, so the number of brokers matches although n2 is missing."""
     warning = plan_warning(TWO_BROKER_CONFIG, registered_hosts=["n1", "n3"])
     assert "1 broker in broker_list is not registered" in warning
 
 
 def test_only_the_count_is_reported_if_brokers_register_under_other_names() -> None:
+    """The cluster file lists n1:9092 and n2:9092, and either of them could be 10.0.0.1."""
     warning = plan_warning(TWO_BROKER_CONFIG, registered_hosts=["10.0.0.1"])
     assert "broker_list lists 2" in warning
     assert ":9092" not in warning
@@ -766,6 +780,7 @@ def test_missing_brokers_are_not_listed_if_one_shares_a_host_with_a_registered_b
 
 
 def test_skip_that_may_omit_the_wrong_nodes_is_reported() -> None:
+    """--skip omits the lowest ids, which is misleading if the plan is not ordered by id."""
     broker_1, broker_2, broker_3 = (Broker(node_id, f"n{node_id}") for node_id in (1, 2, 3))
     skip_one = RunSettings(stop_command="a", start_command="b", skip=1)
 

@@ -47,6 +47,7 @@ def test_dry_run_passes_only_if_a_run_could_begin() -> None:
 
     with pytest.raises(LockHeld, match="ann on ops1"):
         check_dry_run(roll, lock_holder="ann on ops1")
+    # An empty plan passes, but only while the cluster is healthy.
     roll.choose([])
     assert "no broker would be restarted" in check_dry_run(roll, lock_holder="").message
 
@@ -177,6 +178,7 @@ def test_plan_shows_whether_the_run_prompts_or_exits_after_the_canaries(
 
 
 def test_started_before_excludes_a_node_started_exactly_at_the_cutoff() -> None:
+    """The cutoff is 300 s before the run began, and only broker 1 has been up for longer."""
     _, roll = run_preflight()
     uptimes_ms = {1: 300_001, 2: 300_000, 3: 299_999}
     roll.began = 1000.0
@@ -229,6 +231,7 @@ PYTHON_TASK = Task(lambda: None)
     ],
 )
 def test_upgrade_on_a_host_with_other_nodes_is_reported(tasks, broker_2_host, is_reported) -> None:
+    """Broker 1, on host n1, is the only broker in the plan."""
     world = SingleRestartWorld()
     world.unregistered_brokers = {2: Broker(2, broker_2_host)}
     world.post_stop = tasks
@@ -247,6 +250,7 @@ def test_upgrade_on_a_host_with_other_nodes_is_reported(tasks, broker_2_host, is
     ],
 )
 def test_differing_kafka_versions_are_listed_with_their_nodes(versions, expected_text) -> None:
+    """The numbers in parentheses are node ids. An empty version is unknown."""
     world = SingleRestartWorld()
     world.roll = world.make_roll()
     processes = [HostProcess(Presence.PRESENT, version=version) for version in versions]

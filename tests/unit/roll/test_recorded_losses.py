@@ -60,6 +60,7 @@ class WorldWithRecordedLoss(CliWorld):
     "new_file", [FILE_WITHOUT_RETENTION, KAFKA_SAMPLE_FILE], ids=["gone", "sample file"]
 )
 def test_retry_is_refused_after_something_has_started_the_broker(new_file):
+    """An earlier run left broker 1 stopped because ``new_file`` lacks log.retention.hours=720."""
     world = WorldWithRecordedLoss(new_file)
     world.start_broker_1_with(new_file)
     for arguments in (UPGRADE_RUN, (*SHORT_RUN, "--dry-run"), (*SHORT_RUN, "--broker-ids=2")):
@@ -74,6 +75,7 @@ def test_retry_is_refused_after_something_has_started_the_broker(new_file):
 
 
 def test_recorded_loss_survives_a_start_with_the_sample_file():
+    """The sample file has a retention line, but with Kafka's default instead of the lost value."""
     world = WorldWithRecordedLoss()
     world.start_broker_1_with(KAFKA_SAMPLE_FILE)
     world.run_expecting_refusal(*SHORT_RUN)
@@ -89,12 +91,14 @@ def test_recorded_loss_survives_a_replaced_file_that_spells_out_the_default():
         world.run_expecting_refusal(*UPGRADE_RUN)
     )
 
+    # Restoring the old file clears the record.
     world.start_broker_1_with(old_file)
     assert world.run_cli(*SHORT_RUN, "--broker-ids=2").exit_code == 0
     assert world.lock.marker == ""
 
 
 def test_nothing_else_advises_a_start_while_the_broker_is_down():
+    """The refusal carries the recovery steps, and the run prints no other advice."""
     world = WorldWithRecordedLoss()
     for arguments in (SHORT_RUN, (*SHORT_RUN, "--broker-ids=1,2,3")):
         error = world.run_expecting_refusal(*arguments)
@@ -175,6 +179,7 @@ def test_no_configuration_check_goes_ahead_and_keeps_the_record():
 
 
 def test_marker_of_version_1_3_refuses_until_the_broker_is_back():
+    """Version 1.3 of this tool did not record which line was lost, so no fix can be verified."""
     world = WorldWithRecordedLoss()
     world.lock.marker = MARKER_OF_1_3
     world.run_expecting_refusal(*SHORT_RUN)
@@ -186,6 +191,7 @@ def test_marker_of_version_1_3_refuses_until_the_broker_is_back():
 
 
 def test_recorded_loss_lasts_until_every_lost_line_is_back():
+    """The sample file resets both log.dirs and the retention, and only log.dirs is restored."""
     world = WorldWithRecordedLoss(KAFKA_SAMPLE_FILE)
     world.start_broker_1_with(KAFKA_SAMPLE_FILE | {"log.dirs": OPERATOR_FILE["log.dirs"]})
     assert "is LOSING DATA" in str(world.run_expecting_refusal(*SHORT_RUN))

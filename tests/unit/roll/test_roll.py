@@ -54,6 +54,7 @@ def count_one_under_replicated(
 def test_under_replicated_count_is_cleared_when_the_run_moves_on(
     world: SingleRestartWorld, step: Step, expected_count: int | None
 ) -> None:
+    """The last health check counted 0 partitions. A stop makes that count stale (None)."""
     world.roll.enter(step)
     assert world.snapshot.under_replicated == expected_count
 
@@ -73,6 +74,7 @@ def test_under_replicated_count_during_a_restart_survives_a_step_change(
 def test_partitions_are_not_counted_if_no_broker_or_every_broker_is_stopped(
     world: SingleRestartWorld, broker_ids: tuple[int, ...]
 ) -> None:
+    """The cluster has only brokers 1 and 2."""
     mark_stopping(world.roll, broker_ids)
     count_one_under_replicated(world, during_request=lambda: pytest.fail("the cluster was asked"))
 
@@ -152,6 +154,10 @@ def test_warning_is_recorded_for_a_stopped_broker_unless_it_is_command_output(
 
 
 def test_progress_numbers_stay_in_order_if_the_quorum_leader_moves() -> None:
+    """Broker 1 leads the quorum at first, so the planned order is 2, 3, 1.
+
+    Once broker 3 takes over, it goes last instead.
+    """
     world = World(Schedule(brokers=(HEALTHY_BROKER,) * 3, registry=KRAFT, combined=True))
 
     def move_leadership_to_broker_3() -> None:

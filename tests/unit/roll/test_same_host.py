@@ -189,6 +189,11 @@ def test_wait_for_neighbours_takes_the_expected_time(
     expected_wait_s: int,
     expected_error: str,
 ) -> None:
+    """``states`` are those of brokers 1, 2 and 3, which share a host.
+
+    A controlled shutdown gets 330 s, and a missing node gets 15 s to come back. An unresponsive
+    host gets 30 s, and 50 s more if a node on it has left the cluster.
+    """
     world = SharedHostWorld(neighbour_behaviour=neighbour_behaviour)
     inject_fault(world)
     waited_s, error = world.start_stopped_neighbours(*states)
@@ -202,6 +207,7 @@ def test_wait_for_neighbours_takes_the_expected_time(
 
 
 def test_process_that_was_not_there_before_the_stop_is_not_waited_for() -> None:
+    """The new process never finishes its shutdown, so waiting for it would take minutes."""
     world = SingleRestartWorld()
     new_node = Server(world, FOREIGN_NODE_ID, NEVER_STOPS)
     new_node.terminate()
@@ -214,6 +220,7 @@ def test_process_that_was_not_there_before_the_stop_is_not_waited_for() -> None:
 
 @pytest.mark.parametrize("stop_other_node", [neighbour_stops, foreign_node_stops])
 def test_unsent_stop_command_is_not_blamed_for_other_shutdowns(stop_other_node) -> None:
+    """The other node shuts down while a blocked write of the report delays the stop command."""
     world = SharedHostWorld(faults=(Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=7.0),))
     world.machine.refused_stops = 1
     world.clock.call_later(6.0, lambda: stop_other_node(world))
@@ -246,6 +253,7 @@ def test_wrongly_stopped_node_of_another_cluster_is_reported_down_unless_back(
 
 
 def test_neighbours_are_started_even_if_the_broker_stays_down() -> None:
+    """The stop command of broker 1 also stops brokers 2 and 3. The run never reaches broker 4."""
     crashing_broker = BrokerBehaviour(crashes_after_s=(2.0,) * 9, logged_error="wrong")
     world = World(on_one_machine(crashing_broker, max_unavailable=1))
 
@@ -289,6 +297,7 @@ def test_neighbour_outside_the_plan_is_started_with_its_own_login_privileges() -
 
 
 def test_membership_request_includes_all_brokers_of_the_batch() -> None:
+    """The request covers the batch (brokers 1 and 2) as well as the remaining broker 3."""
     world = SingleRestartWorld(unplanned_brokers=2)
     requested_ids = list[int]()
     roll = world.make_roll()

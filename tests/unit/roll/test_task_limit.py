@@ -65,6 +65,7 @@ def test_timeout_does_not_kill_a_process_with_a_reused_pid() -> None:
 
 
 def test_finished_task_has_no_current_line() -> None:
+    """No running thread has id 0, so that id stands for a task whose thread has exited."""
     assert task_limit._current_line(thread=0) == ""
 
 

@@ -68,6 +68,8 @@ def world_with_upgrade(
 
 @pytest.mark.parametrize("starts_broker", [False, True])
 def test_command_runs_while_the_broker_is_down_and_may_start_it(starts_broker) -> None:
+    """The fake upgrade asserts that it runs between stop and start, and prints "Setting up
+    kafka"."""
     world = world_with_upgrade(UPGRADE_SUCCEEDED, starts_broker)
 
     assert world.run().exit_code == 0
@@ -104,6 +106,7 @@ def test_reboot_still_runs_if_the_package_started_the_broker() -> None:
 def test_reboot_takes_half_an_hour_at_most_by_default(
     task_timeout: float | None, expected_limit_s: float
 ) -> None:
+    """The fake reboot command asserts that its time limit is ``expected_limit_s``."""
     world = world_with_upgrade(UPGRADE_SUCCEEDED, option=REBOOT, expected_limit_s=expected_limit_s)
     world.task_timeout = task_timeout
 
@@ -187,7 +190,10 @@ def test_host_command_is_skipped_if_the_broker_is_running_again() -> None:
 
 
 def test_first_task_runs_even_if_the_broker_is_running_again() -> None:
-    """The early start is accepted, because the command changes no files after it."""
+    """Another process starts the broker just after its shutdown.
+
+    The run accepts that start, because the upgrade changes none of the broker's files afterwards.
+    """
     world = world_with_upgrade(UPGRADE_SUCCEEDED)
     world.clock.call_later(7.5, world.server.launch)
 
@@ -230,6 +236,7 @@ def test_unit_changed_by_a_task_must_be_reloaded() -> None:
 def test_upgrade_of_a_slow_broker_is_complete_unless_it_was_started_early(
     is_started_early: bool,
 ) -> None:
+    """The broker misses the time limit. If it started during the upgrade, it may run old files."""
     world = world_with_upgrade(
         UPGRADE_SUCCEEDED, is_started_early, BrokerBehaviour(registers_after_s=2000.0)
     )
@@ -288,6 +295,7 @@ def disconnecting_host(monkeypatch: pytest.MonkeyPatch) -> Host:
 def test_upgrade_whose_connection_breaks_is_waited_for(
     monkeypatch, disconnecting_host, time_limit_s, unused_responses, expected_advice
 ) -> None:
+    """Each response tells one poll whether the upgrade is still running on the host."""
     responses = [True, True, False]
     monkeypatch.setattr(disconnecting_host._control, "_still_runs", lambda _name: responses.pop(0))
 
@@ -319,6 +327,7 @@ def test_wait_for_an_upgrade_ends_early_if_its_host_stays_unreachable(
 def test_reboot_is_over_when_the_host_has_another_boot_id(
     monkeypatch: pytest.MonkeyPatch, boot_ids: list[str | None], exit_code: int, expected_text: str
 ) -> None:
+    """Each query takes the next of ``boot_ids``, where None means that the host is down."""
     monkeypatch.setattr(control, "POLL_INTERVAL_S", 0.01)
 
     class RebootingShell(FakeShell):
@@ -417,6 +426,7 @@ def test_restart_summary_line_includes_the_version(
 def test_unfinalised_upgrade_is_reported_at_the_end(
     active_version, max_versions, is_reported
 ) -> None:
+    """``max_versions`` has each node's newest metadata.version, so 27 is the newest common one."""
     command = "kafka-features.sh --bootstrap-server n1:9001 upgrade --feature metadata.version=27`"
     world = SingleRestartWorld(registry=KRAFT)
     versions = active_version, dict(enumerate(max_versions))
@@ -459,6 +469,7 @@ def test_only_a_simple_command_is_passed_to_sudo_without_a_shell(
 
 
 def test_multiline_start_command_continues_after_a_failed_line() -> None:
+    """The shell gets -c instead of -ec, both with sudo and as root."""
     start = "rm /run/stale\nsystemctl start kafka\n"
     host = Host(
         FakeShell(), stop_command="stop", start_command=start, while_stopped={WHILE_STOPPED: "a\nb"}
