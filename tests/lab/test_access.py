@@ -120,6 +120,7 @@ def connection_error(hosts: str, access: ZooKeeperAccess) -> str:
 def test_registrations_are_read_with_mutual_tls_and_digest_authentication(
     harness: ZooKeeperChroot,
 ) -> None:
+    """The harness registers broker 1 on host n1. Here, only the digest user may read its znode."""
     harness.set_acls(f"{IDS}/1", OWNER_ACL)
     access = replace(tls_access(harness), login=DIGEST_LOGIN.login)
     with connected(harness.secure_hosts, access) as zookeeper:
@@ -155,6 +156,7 @@ def test_denied_read_is_reported_with_its_path_and_permission(
     hint = "is the password correct?" if access.login else "--zookeeper-user"
     assert f"denied permission to read {path}: {reason}" in message
     assert hint in message
+    # "hunter2" is the password in WRONG_PASSWORD.
     assert "hunter2" not in message
 
 
@@ -171,6 +173,8 @@ def test_denied_read_is_reported_with_its_path_and_permission(
 def test_missing_lock_permission_is_detected_without_writing(
     harness: ZooKeeperChroot, path: str, permissions: dict[str, bool], missing_permission: str
 ) -> None:
+    """Anonymous users get only ``permissions`` on ``path``. An empty ``missing_permission`` means
+    that these are enough to take the lock."""
     harness.set_acls(path, OWNER_ACL, make_acl("world", "anyone", **permissions))
     versions_before = znode_versions(harness)
     expected_error = f"the ACL does not grant the `{missing_permission}` permission"
@@ -191,7 +195,8 @@ def test_missing_lock_permission_is_detected_without_writing(
     # The owner of the znodes has every permission.
     with connected(harness.hosts, DIGEST_LOGIN) as zookeeper:
         assert zookeeper.lock_problem() is None
-        zookeeper._is_migrating = True  # a migration also needs the KRaft lock, and thus Kafka
+        # A migration also needs the lock in Kafka, and this harness runs no broker.
+        zookeeper._is_migrating = True
         problem = zookeeper.lock_problem()
         assert problem is not None
         assert problem.code == "migration-lock"
@@ -222,6 +227,7 @@ def test_authenticated_lock_cannot_be_changed_by_other_users(
         problem = other_user.lock_problem()
         assert problem is not None
         assert f"write below {LOCK}" in problem.text
+        # The other user can read who holds the lock, but cannot delete or overwrite its znode.
         node = f"{LOCK}/{other_user._connection.children(LOCK)[0]}"
         client = other_user._connection.client
         data, _stat = client.get(node)
@@ -251,4 +257,5 @@ def test_sasl_accepts_the_right_password_and_reports_a_wrong_one(harness: ZooKee
 
     error = connection_error(harness.hosts, replace(WRONG_PASSWORD, scheme=SASL))
     assert error.endswith(f"rejected the credentials of --zookeeper-user {USER}")
+    # "hunter2" is the password in WRONG_PASSWORD.
     assert "hunter2" not in error

@@ -30,6 +30,7 @@ class OnAnyCluster:
     def test_health_check_needs_no_ssh_and_detects_a_stopped_broker(self, cluster: BaseLab) -> None:
         for node in cluster.nodes:
             node.sshd.stop()
+        # With three replicas and a min ISR of 2, one broker can be stopped safely, but not two.
         assert health_report(cluster, "--health", "-b", "1")["code"] == "healthy"
         assert health_report(cluster, "--health", "-b", "1,2")["code"] == "not-safe-to-stop"
 
@@ -58,6 +59,7 @@ class OnAnyCluster:
             *QUICK_CHECKS, *hook_arguments, "--elect-preferred-leaders", "-v", "-b", "1,2"
         )
         run.wait_for("running `echo --before-stop 1", STEP_TIMEOUT)
+        # While the run holds the lock, --health reports that broker 3 must not be stopped.
         reasons = health_report(cluster, "--health", "-b", "3")["stop"]["reasons"]
         assert [reason["code"] for reason in reasons] == ["another-run"]
 
@@ -68,6 +70,8 @@ class OnAnyCluster:
         assert result.exit_code == 0, result.output
         expected_calls = [f"{hook} {node_id}" for node_id in (1, 2) for hook in HOOKS]
         assert log.read_text().splitlines() == expected_calls
+        # ": leads " reports the election for broker 1. Both health checks must follow that line,
+        # before the --after-start hook of broker 1 and the stop of broker 2.
         after_election = result.stdout.partition(": leads ")[2]
         assert "stopping it" in after_election
 
@@ -84,6 +88,7 @@ class OnAnyCluster:
         assert result.code == "task-failed", result.output
         assert "exited with code 7, and printed: broken" in result.last_message
         assert cluster.observer.restarted() == ([] if hook == "--before-stop" else [1])
+        # The resume command keeps the hook, and includes broker 1 because its hook failed.
         assert hook in result.commands[-1]
         assert "--broker-ids 1,2,3" in result.commands[-1]
         assert all(node.is_up() for node in cluster.nodes)
@@ -105,6 +110,7 @@ def test_documented_ansible_play_patches_a_host_only_while_the_others_are_up(
     assert exit_code_of(safety_check, broker_id=1) == 0
 
     kraft_lab.hosts[0].stop()
+    # Broker 1 is down for patching, so the play must not continue with broker 2.
     exit_code = exit_code_of(safety_check, "--unhealthy-time-limit", "5", broker_id=2)
     assert exit_code == ExitCode.REFUSED
 

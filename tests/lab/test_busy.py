@@ -31,7 +31,8 @@ def has_restarted(lab: BaseLab, ids: list[int]) -> bool:
 def test_flapping_partition_blocks_by_default_and_passes_with_isr_grace(
     slow_lab: SlowFollowerLab,
 ) -> None:
-    # 30 checks take longer than the follower ever stays in the ISR
+    """Broker 3 keeps leaving and rejoining the ISR of one partition."""
+    # Broker 3 never stays in the ISR long enough for 30 healthy checks in a row.
     arguments = (*UNATTENDED, "--check-count", "30", "--broker-ids", "2")
 
     with BusyTopic(slow_lab, "flapping") as topic, topic.flapping():
@@ -50,6 +51,8 @@ def test_flapping_partition_blocks_by_default_and_passes_with_isr_grace(
 
 
 def test_throttled_catch_up_may_outlast_the_time_limit(slow_lab: SlowFollowerLab) -> None:
+    """Broker 3 needs twice the time limit to catch up. Because it makes progress, the run keeps
+    waiting, and restarts broker 2 afterwards."""
     limit_s = 30
     catch_up_s = 60
     rate = 100_000

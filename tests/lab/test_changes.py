@@ -76,6 +76,8 @@ class TestEdits:
         result = kraft_lab.run(*ARGUMENTS, "--dry-run", "--report", str(report))
         assert result.exit_code == 0, result.output
         changes = json.loads(report.read_text())["brokers"][0]["changes"]
+        # Dynamic settings override message.max.bytes and min.insync.replicas (Kafka 4.1 sets the
+        # latter cluster-wide). For num.partitions, the later line with the old value wins.
         assert {change["name"]: change["status"] for change in changes} == {
             "advertised.listeners": "planned",
             "num.network.threads": "planned",

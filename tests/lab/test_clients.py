@@ -31,6 +31,7 @@ def applications(kraft_lab: KraftLab) -> Iterator[None]:
 def test_canary_chosen_at_the_prompt_watches_clients_and_the_roll_finishes(
     kraft_lab: KraftLab,
 ) -> None:
+    """Answering "c" restarts one broker as a canary, and then prompts again for the others."""
     arguments = (*ROLL, "--check-interval", "5", "--while-stopped", "true")
     terminal = Terminal(arguments, {**kraft_lab.env, "TERM": "xterm"})
 
@@ -48,12 +49,14 @@ def test_canary_chosen_at_the_prompt_watches_clients_and_the_roll_finishes(
     output = " ".join(terminal.raw.decode().split())
     assert exit_code == 0, output
     assert STALLED not in output, output
-    # The third topic has a slow producer without keys, so its traffic is not always steady.
+    # The applications write to three topics. One has a slow producer without keys, so its traffic
+    # is not always steady enough to be watched.
     assert re.search("watching writes to [23] topics", output), output
     assert kraft_lab.observer.nodes_with_new_pid() == [1, 2, 3]
 
 
 def test_client_lockout_is_limited_to_one_broker_until_it_is_fixed(kraft_lab: KraftLab) -> None:
+    """After its restart, a broker no longer offers the SASL mechanism that the clients use."""
     bad_settings = {host: other_sasl_mechanism(host) for host in kraft_lab.hosts}
     arguments = (*ROLL, "--no-confirm", "--unhealthy-time-limit", "45")
     with misconfigured(kraft_lab, bad_settings):
@@ -68,12 +71,13 @@ def test_client_lockout_is_limited_to_one_broker_until_it_is_fixed(kraft_lab: Kr
         assert warned_after_s <= WARNING_WITHIN, first_run.output
         (stalled_broker,) = kraft_lab.observer.nodes_with_new_pid()
 
+        # A new run restarts no other broker either, even without --watch-clients.
         second_run = kraft_lab.run(*arguments, "--check-interval", "1", timeout=ROLL_TIMEOUT)
         assert second_run.exit_code == ExitCode.ENDED_EARLY, second_run.output
         assert second_run.code == STALLED, second_run.output
         assert kraft_lab.observer.nodes_with_new_pid() == [stalled_broker], second_run.output
 
-    # The files are correct again, and the broker was stopped and started, as the guide says.
+    # Leaving `misconfigured` restored the files and restarted the broker, as the guide advises.
     resume_arguments = shlex.split(first_run.commands[-1])
     resume_arguments = resume_arguments[resume_arguments.index("-t") :]
     result = kraft_lab.run(*resume_arguments, "--check-interval", "1", timeout=ROLL_TIMEOUT)

@@ -48,6 +48,7 @@ def test_broker_is_started_even_if_the_while_stopped_command_fails(
 def test_broker_is_started_whether_or_not_its_host_reboots(
     kraft_lab: KraftLab, mode: str, expected_error: str
 ) -> None:
+    """``mode`` is what the host's `reboot` command does. Only "normal" reboots the host."""
     kraft_lab.hosts[0].service.reboot_mode = mode
 
     result = roll(kraft_lab, "--reboot", "--broker-ids", "1", "--task-timeout", "10")
@@ -112,6 +113,7 @@ def test_impossible_downgrade_is_reported_before_the_start(
     launcher.write_text(
         launcher.read_text().replace(f"'{new_jars}/*'", f"'{host.directory}/kafka/*'")
     )
+    # This first roll restarts the broker, so that it loads Kafka 4.4 through the symlink.
     assert roll(kraft_lab, *arguments).exit_code == 0
 
     result = roll(

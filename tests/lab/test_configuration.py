@@ -114,6 +114,7 @@ def write_tls_settings(kraft_lab):
 def test_broken_security_setting_stops_no_broker(
     kraft_lab, write_tls_settings, replacements, reason
 ):
+    """Each replacement (old text, new text) breaks an otherwise valid server.properties."""
     CertificateAuthority(kraft_lab.directory, "other")
     write_tls_settings(*replacements)
 
@@ -121,6 +122,7 @@ def test_broken_security_setting_stops_no_broker(
 
     assert result.exit_code == ExitCode.REFUSED, result.output
     assert reason in result.stderr, result.output
+    # PASSWORD protects the key store that `write_tls_settings` gives each broker.
     assert PASSWORD not in result.output
     assert kraft_lab.service_calls() == []
 

@@ -92,6 +92,7 @@ class TestKraft:
     def test_brokers_of_a_rack_are_restarted_together_and_no_write_is_refused(
         self, kraft_lab: KraftLab, tmp_path: Path
     ) -> None:
+        """The lab has four brokers in two racks, so the roll has two batches of two."""
         html_report = tmp_path / "roll.html"
         metrics = tmp_path / "roll.prom"
         events = tmp_path / "events"
@@ -148,6 +149,7 @@ class TestKraft:
         assert kraft_lab.service_calls() == []
 
     def test_second_run_reports_who_holds_the_lock(self, kraft_lab: KraftLab) -> None:
+        # The slow checks keep the first run waiting with the lock, before it stops any broker.
         first_run = kraft_lab.launch(*ARGUMENTS, *SLOW_CHECKS)
         first_run.wait_for("waiting for 2 healthy checks", STEP_TIMEOUT)
         result = kraft_lab.run(*ARGUMENTS)
@@ -172,6 +174,7 @@ class TestZooKeeper:
         assert lab.observer.restarted() == [1, 2, 3]
         assert lab.observer.nodes_with_new_pid() == [1, 2, 3]
         assert lab.observer.max_down_at_once() == 1
+        # The cluster became healthy again between one restart and the next.
         assert min(lab.observer.healthy_durations()) > 0
 
     def test_ctrl_c_waits_for_the_broker_and_the_resume_command_restarts_the_rest(
@@ -202,6 +205,7 @@ class TestZooKeeper:
 
     def test_broker_is_restarted_even_if_ssh_disconnects_during_the_stop(self, lab: Lab) -> None:
         host = lab.hosts[2]
+        # The stop command blocks until the hold is cleared, so SSH disconnects while it runs.
         host.service.hold = STOP
         run = lab.launch_live("--cluster-type", "lab", *CHECKS, "--broker-ids", "3")
         wait_for(
@@ -217,6 +221,8 @@ class TestZooKeeper:
         assert run.terminal_problem == ""
 
     def test_tasks_run_around_the_stop(self, lab: Lab, tmp_path: Path) -> None:
+        """TASK defines the pre-stop task Before and the post-stop task After. Each appends its name
+        and the host to --file. `--skip 2` leaves only broker 3 in the plan."""
         (tmp_path / "labtask.py").write_text(textwrap.dedent(TASK))
         tasks = ("--task", "labtask", "--task-args", "--file done")
 

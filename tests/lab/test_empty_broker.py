@@ -77,6 +77,7 @@ def follow_recovery_steps(lab, result):
 
 
 def test_swapped_log_directory_aborts_the_roll_and_recovery_restores_every_record(cluster):
+    """The --while-stopped command moves the log directory to old-data, and leaves an empty one."""
     create_single_replica_topic(cluster)
     write_records(cluster, UNREPLICATED_TOPIC)
     result = cluster.run(*ARGUMENTS, "--while-stopped", swap_command(cluster), timeout=400)
@@ -95,6 +96,7 @@ def test_swapped_log_directory_aborts_the_roll_and_recovery_restores_every_recor
     follow_recovery_steps(cluster, result)
     assert count_records(cluster, UNREPLICATED_TOPIC) == RECORDS
 
+    # After the recovery, a run is allowed again, but still mentions the incident.
     dry_run = cluster.run(*ARGUMENTS, "--dry-run")
     assert dry_run.exit_code == 0, dry_run.output
     assert "come back without its data" in dry_run.stderr, dry_run.output
@@ -111,6 +113,7 @@ def test_swapped_directories_are_accepted_if_every_partition_has_other_replicas(
 
 
 def test_plain_roll_with_single_replicas_finishes_under_writes(cluster):
+    """Neither ongoing writes nor an unclean shutdown may be mistaken for a loss of data."""
     create_single_replica_topic(cluster)
     cluster.hosts[1].service.stop_mode = "abrupt"  # kill -9
 
@@ -129,6 +132,7 @@ def test_topic_recreated_during_the_restart_is_not_reported_as_data_loss(cluster
     create_single_replica_topic(cluster)
     write_records(cluster, UNREPLICATED_TOPIC)
     host = cluster.hosts[0]
+    # Block the start command, so that the topic is recreated while broker 1 is down.
     host.service.hold = "service kafka start"
     run = cluster.launch(*ARGUMENTS, "--broker-ids", "1")
     wait_for("broker 1 has stopped", lambda: host.call_times("service kafka start"), timeout=90)

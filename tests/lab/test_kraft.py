@@ -61,6 +61,7 @@ def query_process(host: Host) -> HostProcess:
 def test_host_reports_stopping_only_during_a_controlled_shutdown(
     kraft_lab: KraftLab,
 ) -> None:
+    """A broker and a controller are each queried while they run, and again after SIGTERM."""
     for host in (kraft_lab.hosts[0], followers_of(kraft_lab)[0]):
         assert all(query_process(host).is_stopping is False for _ in range(10))
         pid = host.pid
@@ -112,6 +113,7 @@ def test_upgrade_and_rollback_lose_no_record(kraft_lab: KraftLab) -> None:
             upgrade = f"cat {directory}/{to_version} > {directory}/{LAUNCH_SCRIPT} && echo upgraded"
             result = roll(kraft_lab, "--while-stopped", upgrade)
             assert result.exit_code == 0, result.output
+            # Each of the three brokers reports its new version and the output of the command.
             assert result.stdout.count(f"with Kafka {to_version} instead of {from_version}") == 3
             assert result.stdout.count(": upgraded") == 3
             # Only the upgrade reminds the operator to raise the metadata version.
@@ -166,6 +168,7 @@ def coordinator_of_lock(lab: KraftLab) -> Host:
 def test_lock_survives_the_restart_of_its_group_coordinator(kraft_lab: KraftLab) -> None:
     host = coordinator_of_lock(kraft_lab)
     planned_id, unplanned_id = [broker.id for broker in kraft_lab.hosts if broker is not host]
+    # Block the start command, so that the coordinator stays down while a second run is tried.
     host.service.hold = START
     run = kraft_lab.launch(*QUICK_CHECKS, "--broker-ids", f"{host.id},{planned_id}")
     wait_for_call(host, START)
@@ -187,6 +190,7 @@ def test_after_a_kill_the_next_run_reports_the_stopped_lock_coordinator(
     run = kraft_lab.launch(*QUICK_CHECKS, "--broker-ids", str(host.id))
     wait_for_call(host, START)
     run.send(signal.SIGKILL)
+    # The killed run keeps the lock until its session expires.
     assert wait_until(
         lambda: roll(kraft_lab, "--dry-run").exit_code != ExitCode.LOCKED, LOCK_EXPIRY_TIMEOUT
     )

@@ -49,6 +49,7 @@ def test_broker_is_down_until_its_new_process_reports_running() -> None:
 
 
 def test_frozen_broker_comes_back_as_the_same_process() -> None:
+    """A sample has no pid for a broker while that broker is frozen."""
     reading = Reading(OLD_PID, state=RUNNING)
     history = [
         sample(time=0, pid=OLD_PID, reading=reading),
@@ -67,6 +68,7 @@ def test_voter_is_down_until_it_follows_but_not_during_an_election() -> None:
     ]
     assert find_downtimes(NODE_ID, history, as_voter=True) == []
 
+    # The voter is restarted, and its new process does not follow a leader yet.
     history += [
         sample(time=5, pid=NEW_PID, reading=Reading(OLD_PID)),
         sample(time=6, pid=NEW_PID, reading=Reading(NEW_PID, raft="unattached")),

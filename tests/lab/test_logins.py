@@ -188,15 +188,18 @@ def test_kerberos_keytab_and_ticket_authenticate(
     ):
         kafka.cluster_id(*lines)
 
+    # A keytab is enough.
     jaas = (
         f"sasl.jaas.config={KERBEROS} required useKeyTab=true "
         f'keyTab="{kafka.directory}/all.keytab" principal="alice@{REALM}";'
     )
     assert kafka.cluster_id(*lines, jaas) == CLUSTER_ID
 
+    # A ticket in the default cache is enough.
     kafka.run("kinit", "-k", "-t", f"{kafka.directory}/all.keytab", f"alice@{REALM}")
     assert kafka.cluster_id(*lines) == CLUSTER_ID
 
+    # A ticket in another cache works if the JAAS entry names that cache.
     cache = Path(kafka.env["KRB5CCNAME"]).rename(kafka.directory / "other-tickets")
     jaas = f'sasl.jaas.config={KERBEROS} required useTicketCache=true ticketCache="{cache}";'
     assert kafka.cluster_id(*lines, jaas) == CLUSTER_ID

@@ -118,6 +118,8 @@ def assert_nothing_is_lost(lab, result, tmp_path, before_repair=lambda: None):
 @on_kafka_4
 @pytest.mark.parametrize("last_command", ["true", "false"], ids=["succeeds", "fails"])
 def test_broker_is_left_stopped_if_an_upgrade_drops_its_retention(cluster, tmp_path, last_command):
+    """The cluster's records are ten days old, so Kafka's default retention of seven days would
+    delete them. The broker must stay stopped whether the upgrade command succeeds or fails."""
     host = cluster.hosts[0]
     result = cluster.run(
         *ARGUMENTS,
@@ -159,6 +161,8 @@ def test_broker_is_stopped_again_if_the_upgrade_starts_it_without_its_retention(
 
 @on_kafka_4
 def test_broker_without_its_retention_is_stopped_before_its_start_command_exits(cluster):
+    """The cluster holds RECORDS records that Kafka's default retention would delete. They are
+    counted while the start command is still in its `sleep 100`."""
     host = cluster.hosts[0]
     start_command = f"{drop_retention_command(host)}; {START}; sleep 100"
     run = cluster.launch(*ARGUMENTS, "--broker-ids", "1", "--start-command", start_command)
@@ -179,6 +183,7 @@ def test_zookeeper_broker_with_jmxproxy_is_stopped_if_it_loses_its_retention(
     lab_cache.discard_after_test()
     write_old_records(lab)
     host = lab.hosts[0]
+    # Disable the check of the file, so that the tool only notices the change after the start.
     host.service.reads_configuration = False
 
     result = lab.run(
@@ -204,6 +209,8 @@ def test_broker_in_a_container_is_stopped_if_it_loses_its_retention(lab_cache, t
 
 @on_kafka_4
 def test_retry_is_refused_after_the_broker_was_started_externally(cluster, tmp_path):
+    """Broker 1 is started by hand without its retention, and deletes its old records. The other
+    replicas still have them, so the recovery steps of the refused retry restore every record."""
     host = cluster.hosts[0]
     arguments = (
         *ARGUMENTS,
@@ -226,6 +233,7 @@ def test_retry_is_refused_after_the_broker_was_started_externally(cluster, tmp_p
     assert retry.exit_code == ExitCode.REFUSED
     assert retry.code == LOSES_DATA
 
+    # The next run reports that the problem is resolved, and later runs no longer mention it.
     result = cluster.run(*ARGUMENTS, "--broker-ids", "2")
     assert result.exit_code == 0, result.output
     assert "has been resolved" in result.output, result.output

@@ -70,6 +70,7 @@ def cell_params(table: str, quick_cells: Sequence[str]) -> list[object]:
 def test_fault_has_the_expected_outcome_with_zookeeper(
     lab: Lab, tmp_path: Path, cell: Cell
 ) -> None:
+    """A cell of the matrix names a fault, the step at which it occurs, and the allowed outcomes."""
     fault_run, result = run_with_fault(lab, tmp_path, cell)
     assert_expected_outcome(fault_run, result)
 
@@ -91,6 +92,7 @@ METRICS_SOURCE_CELLS = [
 def test_fault_has_the_expected_outcome_with_each_metrics_source(
     lab: Lab, tmp_path: Path, name: str, source: str
 ) -> None:
+    """JMXProxy is stopped, so that the run can only get its metrics from ``source``."""
     (cell,) = [cell for cell in cells(ZOOKEEPER_TABLE) if cell.name == name]
     for host in lab.hosts:
         host.jmxproxy.stop()
@@ -103,6 +105,7 @@ def test_fault_has_the_expected_outcome_with_each_metrics_source(
 def test_fault_has_the_expected_outcome_with_kraft(
     kraft_lab: KraftLab, tmp_path: Path, cell: Cell
 ) -> None:
+    """A cell of the matrix names a fault, the step at which it occurs, and the allowed outcomes."""
     fault_run, result = run_with_fault(kraft_lab, tmp_path, cell)
     assert_expected_outcome(fault_run, result)
 
@@ -160,6 +163,7 @@ def test_stop_during_the_downtime_of_another_broker_is_detected() -> None:
     overlapping_stop = Stop(broker_id=1, time=6)
     assert overlapping_stops([overlapping_stop], [downtime]) == [(1, downtime)]
 
+    # These stops come before the downtime, at its end, and on the broker that is itself down.
     safe_stops = [Stop(broker_id=1, time=4), Stop(broker_id=1, time=8), Stop(broker_id=2, time=6)]
     assert overlapping_stops(safe_stops, [downtime]) == []
 
@@ -177,6 +181,7 @@ def test_wrapped_final_lines_on_a_terminal_are_rejoined() -> None:
         "kafka-rolling-restart: broker 1 is DOWN [broker-down]",
         "ssh n1 'a command' that is long",
     ]
+    # A successful run has no line that starts with the program's name, so nothing is returned.
     assert final_message("12:00:01 all brokers were restarted [done]\r\n") == []
 
 

@@ -66,10 +66,11 @@ def test_metrics_over_ssh_need_only_the_ssh_and_broker_ports(
     assert_roll_through_ssh(
         kraft_lab, tmp_path, expected_restart_order(kraft_lab), KAFKA_PORT, *extra_arguments
     )
-    # the tool also tries the controllers' port, to notice a dead voter sooner
+    # The tool also tries the controllers' port to detect a dead voter sooner, but works without it.
     assert refused_ports(tmp_path) == {CONTROLLER_PORT}
 
 
 def test_roll_needs_only_the_ssh_and_zookeeper_ports(lab: Lab, tmp_path: Path) -> None:
     assert_roll_through_ssh(lab, tmp_path, order=[1, 2, 3], open_port=ZOOKEEPER_PORT)
+    # The tool also tries the brokers' port, but works without it.
     assert refused_ports(tmp_path) == {KAFKA_PORT}

@@ -69,6 +69,7 @@ def wait_for_kraft(lab: Lab) -> None:
 
 
 def test_roll_migrates_zookeeper_brokers_to_kraft(begin_migration: BeginMigration) -> None:
+    """A broker in KRaft mode does not register in ZooKeeper, so no registration may remain."""
     lab = begin_migration(Mode.MIGRATING, controllers=1)
     lab.configure(Mode.KRAFT)
 
@@ -88,6 +89,7 @@ def test_every_roll_of_a_kraft_migration_succeeds_without_data_loss(
     assert refused_run.exit_code == ExitCode.REFUSED, refused_run.output
     assert refused_run.code == "cluster-on-zookeeper", refused_run.output
 
+    # Roll 1 enables the migration on the brokers. Once KRaft leads, --zookeeper is refused.
     lab.configure(Mode.MIGRATING)
     result, produced = roll_under_writes(lab, *zookeeper_options(lab))
     assert_lossless_roll(lab, result, produced)
@@ -98,10 +100,12 @@ def test_every_roll_of_a_kraft_migration_succeeds_without_data_loss(
     assert refused_run.code == "migration-kraft-leads", refused_run.output
     assert f"`--bootstrap-server {lab.bootstrap}`" in refused_run.last_line
 
+    # Roll 2 moves the brokers to KRaft mode.
     lab.configure(Mode.KRAFT)
     result, produced = roll_under_writes(lab, *kafka_options(lab))
     assert_lossless_roll(lab, result, produced)
 
+    # Roll 3 removes ZooKeeper from controllers 101 to 103, which may restart in any order.
     lab.finalize()
     result, produced = roll_under_writes(
         lab, *kafka_options(lab), "--roles", "controllers", *CONTROLLER_COMMANDS
@@ -114,6 +118,8 @@ def test_every_roll_of_a_kraft_migration_succeeds_without_data_loss(
 def test_run_over_zookeeper_locks_out_runs_over_kafka_once_kraft_leads(
     begin_migration: BeginMigration, tmp_path: Path
 ) -> None:
+    """KRaft takes over when the run restarts broker 3, the last one without migration settings.
+    TASK then creates the file `inside`, and holds the run until the file `released` exists."""
     lab = begin_migration(Mode.ZOOKEEPER, controllers=1)
     lab.configure(Mode.MIGRATING)
     for host in lab.hosts[:2]:
@@ -137,6 +143,7 @@ def test_run_over_zookeeper_locks_out_runs_over_kafka_once_kraft_leads(
 def test_interrupted_migration_roll_continues_with_its_resume_command(
     begin_migration: BeginMigration,
 ) -> None:
+    """`registered` lists the brokers in ZooKeeper, which are those that have not migrated yet."""
     lab = begin_migration(Mode.MIGRATING, controllers=1)
     lab.configure(Mode.KRAFT)
     run = lab.launch(*QUICK_CHECKS, *kafka_options(lab))
@@ -166,4 +173,5 @@ def test_rollback_to_zookeeper_mode_works_over_kafka(begin_migration: BeginMigra
     result, produced = roll_under_writes(lab, *kafka_options(lab))
 
     assert_lossless_roll(lab, result, produced)
+    # All brokers are registered in ZooKeeper again.
     assert lab.registered() == [1, 2, 3]

@@ -136,12 +136,15 @@ def test_documented_upgrade_installs_the_package_on_each_stopped_broker(
         "install -y --download-only kafka=VERSION\n"
         "install -y -o Dpkg::Options::=--force-confold kafka=VERSION\n"
     )
+    # The fixture's apt-get stub logs its arguments to the same file as the smoke test.
     expected_log = "".join(f"{apt_calls}tested {address}\n" for address in kraft_lab.broker_list)
     assert (kraft_lab.directory / "apt.log").read_text() == expected_log
     assert kraft_lab.observer.restarted() == [1, 2, 3]
 
 
 def test_documented_task_runs_on_each_stopped_broker(kraft_lab: KraftLab, shell: Shell) -> None:
+    """The fixture copies upgrade.py from the manual. That task runs apt-get through `ssh`, which is
+    a stub here that logs its arguments to ssh.log."""
     bootstrap = ",".join(kraft_lab.broker_list)
     task_options = "--task upgrade --task-args '--to 4.1.1'"
     line = f"kafka-rolling-restart --bootstrap-server {bootstrap} {task_options}"
@@ -170,6 +173,7 @@ def test_cron_line_pages_only_for_an_outage(shell: Shell) -> None:
     paging_exit_codes = [exit_code for exit_code in exit_codes if pages_for(exit_code, "other")]
 
     assert paging_exit_codes == [1, 5, 137]  # an internal error, a broker that is down, SIGKILL
+    # Stalled clients are an outage too, although exit codes 3 and 4 do not page otherwise.
     assert pages_for(exit_code=4, code="clients-stalled")
     assert pages_for(exit_code=3, code="clients-stalled")
 

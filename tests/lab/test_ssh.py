@@ -90,6 +90,7 @@ def is_gone(pid: int) -> bool:
 def test_host_is_reached_by_the_configured_route(
     harness: SshHarness, config: str, expected_hosts: list[int]
 ) -> None:
+    """``expected_hosts`` has the number of each host that sees a login: n3 and its jump hosts."""
     harness.configure(config.format(port=SSH_PORT, ssh=program("ssh"), home=harness.ssh))
     assert harness.run("n3").output == LOGGED_IN
     assert hosts_logged_into(harness) == expected_hosts
@@ -97,19 +98,23 @@ def test_host_is_reached_by_the_configured_route(
 
 def test_connection_error_names_the_jump_host(harness: SshHarness) -> None:
     harness.configure("Host n3\n  ProxyJump n1")
+    # Only the target's host key is known, and not that of the jump host.
     harness.known_hosts.write_text(known_hosts_line(harness.address(3), harness.sshd(3).host_key))
     jump_host = f"@{harness.address(1)} port {SSH_PORT} (jump host for n3)"
     assert f"{jump_host}: its host key is not known (ssh-" in login_error(harness, "n3")
 
+    # The jump host cannot forward: the fixture gives n2 `AllowTcpForwarding no`.
     harness.reset(1, 2, 3)
     harness.configure("Host n3\n  ProxyJump n2")
     assert f"@{harness.address(2)} port {SSH_PORT} cannot connect to it" in login_error(
         harness, "n3"
     )
 
+    # The proxy command fails.
     harness.configure("Host n3\n  ProxyCommand echo no route today >&2; exit 1")
     assert "which printed: no route today" in login_error(harness, "n3")
 
+    # Two hosts name each other as their jump host.
     harness.configure("Host n3\n  ProxyJump n1\nHost n1\n  ProxyJump n3")
 
     with pytest.raises(UsageError, match="forms a loop: n3 via n1 via n3"):
@@ -172,11 +177,11 @@ def test_known_hosts_command_supplies_the_host_key(harness: SshHarness) -> None:
     assert harness.run("n3").output == LOGGED_IN
     assert not harness.known_hosts.exists()
 
-    # The command returns the key of another host.
+    # The command returns the key of another host, which causes the error for a changed host key.
     key_database.write_text(known_hosts_line(harness.address(3), harness.sshd(1).host_key))
     assert login_error(harness, "n3").endswith("Find out which")
 
-    # The command fails, so the error quotes its arguments.
+    # grep finds no key and fails, so the error quotes the command's arguments.
     key_database.write_text("")
     assert "grep', '-F', '[" in login_error(harness, "n3")
 
@@ -230,6 +235,7 @@ def test_passphrase_is_prompted_once_for_all_hosts_and_jump_hosts(harness: SshHa
         harness.authorize(number, encrypted_key)
     harness.configure(f"Host n3\n  ProxyJump n1\nHost *\n  IdentityFile {encrypted_key}")
     assert harness.run("n3", ask=ask).output == LOGGED_IN
+    # One prompt got the wrong answer and one the right answer. The second host added none.
     assert len(prompts) == 2
     assert prompts[0] == f"passphrase for {encrypted_key}: "
 
@@ -253,9 +259,11 @@ def test_key_in_the_agent_needs_no_passphrase_and_only_its_public_file(
     assert harness.run("n3", ask=ask, agent=agent).output == LOGGED_IN
     assert prompts == []
 
+    # Without the agent, the passphrase is needed.
     with pytest.raises(UsageError, match="the passphrase is wrong"):
         harness.host("n3", ask=ask)
 
+    # With the agent, the .pub file alone is enough.
     encrypted_key.unlink()
     assert harness.run("n3", agent=agent).output == LOGGED_IN
 
@@ -272,6 +280,7 @@ def test_agent_keys_do_not_exhaust_max_auth_tries_before_the_configured_key(
     harness.configure(f"Host n5\n  IdentityFile {authorized_key}.pub")
     assert harness.run("n5", agent=agent).output == LOGGED_IN
 
+    # Without IdentityFile, the agent's four other keys come first and use up the three attempts.
     harness.configure()
 
     with pytest.raises(SshError, match="too many failures.*IdentitiesOnly yes"):
@@ -286,6 +295,7 @@ def test_only_the_configured_agent_is_used_and_it_is_never_forwarded(
     harness.configure(
         f"Host n3\n  IdentityFile none\n  ForwardAgent yes\n  IdentityAgent {agent_with_key.socket}"
     )
+    # ``agent`` is the agent in SSH_AUTH_SOCK, which IdentityAgent overrides.
     assert harness.run("n3", agent=empty_agent).output == LOGGED_IN
     assert harness.run("n3", 'echo "<$SSH_AUTH_SOCK>"').output == "<>"
 
@@ -309,6 +319,7 @@ def test_agent_signs_only_with_accepted_keys_and_may_refuse(harness: SshHarness)
     harness.configure("Host n3\n  IdentityFile none")
     assert harness.run("n3", agent=agent).output == LOGGED_IN
     prompt_log = agent.prompt_log.read_text()
+    # The only prompt was for `denied_key`. No signature was requested for the unauthorized key.
     assert "refuses" in prompt_log
     assert prompt_log.count("Allow use") == 1
 
@@ -454,6 +465,7 @@ def test_host_that_cannot_run_commands_is_reported_with_the_reason(harness: SshH
     sshd = harness.sshd(9, ForceCommand=f". {forced_script}")
     harness.known_hosts.write_text(known_hosts_line(harness.address(9), sshd.host_key))
     run_command = 'sh -c "$SSH_ORIGINAL_COMMAND"'
+    # sshd runs each script in place of the tool's command. The first one works, and has no error.
     scripts_and_errors = (
         (f"{run_command} 2>&1", ""),
         (f"{run_command} < /dev/null", "over SSH: the host does not forward stdin. Check"),

@@ -452,6 +452,8 @@ def test_verdict_matches_kafkas_own_validation(node, lines, verdict, reason):
 
 @pytest.mark.parametrize("version", POMS)
 def test_every_version_accepts_tls_and_sasl_and_rejects_another_ca(node, version):
+    """ca.pem issued the broker's certificate, and other.pem is an unrelated CA. Java reports an
+    untrusted certificate as a "PKIX" error."""
     node.start(version=version)
     base_settings = KRAFT if version >= "4" else ZOOKEEPER
     lines = [
@@ -482,6 +484,7 @@ def test_settings_are_reported_without_secrets(node):
     assert settings.values["num.partitions"] == "2"
     assert settings.unknown == {"num.io.thread", "plugin.token"}
     assert {"ssl.key.password", "broker.rack"} <= settings.hidden
+    # `repeated` has the earlier value of a duplicated line. An --override is not a duplicate.
     assert settings.repeated["num.partitions"] == "1"
     assert "num.io.threads" not in settings.repeated
 
@@ -494,6 +497,7 @@ def test_inline_private_key_is_never_included_in_the_response(node):
 
     # Every check also asserts that the key is not in the host's response.
     assert node.check(*inline_settings, f"ssl.keystore.key={key_with_continuations}") == "ok"
+    # Without line continuations, the value ends after the first line of the key.
     assert node.check(*inline_settings, f"ssl.keystore.key={node.key}").startswith("refused")
     key_pasted_as_path = f"ssl.keystore.location={key_with_continuations}"
     assert node.check(TLS_LISTENER, KEY_STORE, key_pasted_as_path) != "ok"
@@ -503,6 +507,7 @@ def test_inline_private_key_is_never_included_in_the_response(node):
     ("name", "verdict"), [("good", "ok"), ("bad", "refused"), ("no", "warned")]
 )
 def test_jaas_file_of_the_running_process_is_checked(node, name, verdict):
+    """The fixture writes a valid good.jaas and a malformed bad.jaas. no.jaas does not exist."""
     node.start(f"-Djava.security.auth.login.config={node.directory}/{name}.jaas")
     assert node.check(SASL_LISTENER).startswith(verdict)
 
@@ -513,6 +518,7 @@ def test_jaas_file_must_parse_in_zookeeper_mode(node):
 
 
 def test_plugin_directory_before_kafkas_jars_stays_on_the_class_path(node):
+    """The class a.B exists only in the plugin directory, so "ok" shows that it was found there."""
     installation = node.directory / "kafka"
     for name in ("plugins/a", "bin"):
         (installation / name).mkdir(parents=True)
@@ -525,6 +531,7 @@ def test_plugin_directory_before_kafkas_jars_stays_on_the_class_path(node):
 
 
 def test_variable_comes_from_the_environment_of_the_running_process(node):
+    """SECRET is the key store's password, so "ok" shows that ${e:A} was resolved."""
     node.start(env={"A": SECRET, "PATH": os.environ["PATH"]})
     assert node.check(TLS_LISTENER, KEY_STORE, ENV_PROVIDER, "ssl.keystore.password=${e:A}") == "ok"
 
@@ -532,6 +539,7 @@ def test_variable_comes_from_the_environment_of_the_running_process(node):
 def test_check_is_repeated_only_if_a_store_changes(node):
     assert node.check(TLS_LISTENER, KEY_STORE) == "ok"
     assert node.check(TLS_LISTENER, KEY_STORE) == "ok"
+    # The host prints "check_begun" for each real check, so the second result was cached.
     assert node.responses.count("check_begun") == 1
 
     (node.directory / "broker.p12").write_bytes(as_pkcs12(node.directory / "broker.pem", "new"))
@@ -561,6 +569,7 @@ def test_expired_certificate_that_is_already_served_only_warns(node):
 
 
 def test_listener_that_already_has_no_key_only_warns(node):
+    """The file configures no key store, and the running listener has no certificate either."""
     node.serve(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
     assert "already fails" in node.check(TLS_LISTENER)
 
@@ -578,6 +587,7 @@ def test_check_writes_no_log_and_leaves_no_file(node):
 
 
 def test_kafka_without_the_expected_classes_is_unchecked(node):
+    """The class path is an empty directory, so even an invalid value cannot be detected."""
     (node.directory / "kafka").mkdir()
     node.start(classpath=f"{node.directory}/kafka/*")
     assert node.check("min.insync.replicas=two").startswith("unchecked")
@@ -588,6 +598,7 @@ def test_stopped_node_is_checked_without_its_secret_overrides(node):
     # The overrides supply the password, and replace the invalid thread count.
     verdict = node.check(TLS_LISTENER, "ssl.keystore.location=broker.p12", "num.io.threads=many")
     assert verdict == "ok"
+    # The check of the stopped node lacks the password, but must not report that as an error.
     assert node.start_check.check_stopped().broken == ""
 
     with (node.directory / "server.properties").open("a") as file:
@@ -612,6 +623,7 @@ def test_overrides_of_a_wrapper_are_combined_with_those_of_the_unit(node):
 
     assert node.check() == "ok"
 
+    # The wrapper appends its overrides after those of the unit, so its num.partitions wins.
     expected_settings = {"log.retention.hours": "720", "num.partitions": "3", "num.io.threads": "6"}
     for result in (node.start_check.result, node.start_check.check_stopped()):
         assert expected_settings.items() <= result.settings.values.items()
@@ -634,6 +646,7 @@ def test_only_directories_that_kafka_rejects_are_reported(node, version):
 
 
 def test_stray_directory_is_ignored_where_kafka_loads_no_partitions(node):
+    """data/ is first the log directory of a controller, and then a broker's metadata directory."""
     (node.directory / "data/lost+found").mkdir()
     (node.directory / "empty/meta.properties").write_text("version=1\nnode.id=1\n")
     controller = (
@@ -653,6 +666,7 @@ def test_stray_directories_cannot_forge_or_flood_the_response(node):
     assert node.check() == "ok"
     paths = node.start_check.result.stray_dirs
     assert "/a?check_broken ?[2J?" in paths[0]
+    # Only the first 10 of the 3,001 directories are listed.
     assert paths[-1] == "and 2991 more"
 
 
@@ -675,6 +689,7 @@ def test_restricted_login_checks_what_it_can_read_and_resolves_no_provider(node,
     # Only root can read broker.pem, which has mode 600.
     assert node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/broker.pem") == f"unchecked: {SETTINGS}"
 
+    # The provider is not resolved, so its wrong password goes undetected.
     password_from_provider = "ssl.keystore.password=${f:{dir}/secrets:wrong}"
     verdict = node.check(TLS_LISTENER, KEY_STORE, FILE_PROVIDER, password_from_provider)
     assert verdict == f"unchecked: {SETTINGS}"
@@ -687,6 +702,8 @@ def log_in_as_restricted_user(node):
 
 @needs_root
 def test_relative_trust_store_of_the_jvm_is_not_refused(node, public_jars):
+    """The path is relative to the node's working directory. A restricted login runs the check
+    elsewhere, so it must report the settings as unchecked instead of broken."""
     keytool = [program("keytool"), "-importcert", "-noprompt", "-storepass", "changeit"]
     store = ["-keystore", node.directory / "trust.p12", "-file", node.authority.file]
     subprocess.run([*keytool, *store], check=True, capture_output=True)
@@ -708,6 +725,8 @@ def test_relative_trust_store_of_the_jvm_is_not_refused(node, public_jars):
 def test_missing_class_is_not_refused_if_a_restricted_login_skips_plugins(
     node, public_jars, plugins, verdict
 ):
+    """The class may be in a plugin directory that the check skips. Only if the class path has no
+    such directory is the class certainly missing."""
     node.start(classpath=plugins + public_jars)
     log_in_as_restricted_user(node)
     assert node.check("metric.reporters=kafka.custom.Reporter").startswith(verdict)
@@ -715,6 +734,7 @@ def test_missing_class_is_not_refused_if_a_restricted_login_skips_plugins(
 
 @needs_root
 def test_login_module_that_the_jvm_allows_is_not_refused_for_a_restricted_login(node, public_jars):
+    """Kafka rejects JndiLoginModule by default, but this node's JVM option allows it."""
     node.start("-Dorg.apache.kafka.disallowed.login.modules=none", classpath=public_jars)
     entry = f"{JAAS}com.sun.security.auth.module.JndiLoginModule required;"
     assert node.check(SASL_LISTENER, entry) == "ok"
@@ -730,6 +750,7 @@ def test_missing_log_directory_under_tmp_is_refused(node):
 
 @needs_root
 def test_store_must_be_readable_by_the_nodes_user(node, public_jars):
+    """At first, broker.pem belongs to root and has mode 600."""
     node.start(classpath=public_jars, user=OTHER_USER, group=OTHER_USER, extra_groups=[])
     assert "AccessDenied" in node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/broker.pem")
 

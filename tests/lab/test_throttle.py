@@ -68,6 +68,8 @@ def steady_writes(topic: BusyTopic) -> Iterator[None]:
 def test_leftover_throttle_is_reported_with_the_command_that_removes_it(
     kraft_lab: KraftLab,
 ) -> None:
+    """The writes are faster than the throttle, so the restarted follower never catches up. The
+    command must appear in one note, and again in the final message."""
     with (
         BusyTopic(kraft_lab, "leftover") as topic,
         throttled(kraft_lab, topic),

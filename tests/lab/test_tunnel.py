@@ -70,6 +70,7 @@ def test_metrics_share_one_connection_and_reconnect_after_it_is_cut(
 
     harness.sshd(1).drop_connections()
     assert all(source.read().metrics is not None for _ in range(5))
+    # Ten readings needed only two logins: one before the cut, and one after it.
     assert harness.sshd(1).log.read_text().count("Accepted publickey") == 2
 
 

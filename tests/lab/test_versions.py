@@ -50,7 +50,8 @@ def test_kafka_3_3_with_kraft_is_rolled(kraft_lab: KraftLab) -> None:
     assert_safe_roll(kraft_lab)
 
 
-# No other test may use this kind of lab: it is left upgraded.
+# Labs with the same options are reused. This test leaves its lab upgraded, so no other test may
+# use these options.
 @on_labs("kraft_lab", {"combined": True, "version": "3.9"})
 def test_kafka_3_9_is_upgraded_to_4(kraft_lab: KraftLab, tmp_path: Path) -> None:
     """Replacing the script that launches the broker stands in for a package upgrade."""

@@ -123,7 +123,7 @@ class CliWorld(World):
     def make_roll(self) -> Roll:
         self.faults_disabled = False
         self.command_started_at = self.clock.now()
-        # The preflight also checks the cluster.
+        # The preflight also checks the cluster, so record it as a health check.
         self.checks.append((self.command_started_at, self.command_started_at))
         self.console = CapturedOutput()
         self.report = Report(self.console, clock=self.clock)

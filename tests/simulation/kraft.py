@@ -148,7 +148,7 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
             if not pooled_connection:
                 trips += LOGIN_TRIPS
             elif not pooled_connection.jvm.is_responding:
-                trips += LOGIN_TRIPS + 1  # it takes one more to notice the broken connection
+                trips += LOGIN_TRIPS + 1  # one extra trip detects the broken connection
         self._sleep_or_time_out(self._request_latency_s(node, trips), until)
         while (silent_s := self._silent_s(node)) > 0:
             self._sleep_or_time_out(silent_s, until)

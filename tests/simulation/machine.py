@@ -72,7 +72,7 @@ class Machine(StrictAttributes):
         # The next query about each of these nodes gets no response.
         self.drops_next_query: set[Server] = set()
         self.refused_stops = 0  # how many of the next stop commands fail to reach the machine
-        # Until then, systemd does not respond and another process looks like the node.
+        # Until this time, systemd does not respond and another process looks like the node.
         self.duplicate_process_until = 0.0
         # A node of another cluster runs here, and one of our nodes may run in a container.
         self.shows_foreign_node = any(

@@ -39,7 +39,7 @@ class Node(Server):
         self.left_at: float | None = None  # when it stopped following the quorum, if it did
         self.lag_since = 0.0
         self.lag_until = 0.0
-        # During this period, the node presents the metadata from its beginning as current.
+        # Between these two times, the node's metadata is frozen, but it appears to be caught up.
         self.stale_metadata_from = 0.0
         self.stale_metadata_until = 0.0
 

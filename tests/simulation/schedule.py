@@ -38,7 +38,8 @@ class CommandBehaviour(CompactRepr):
     effect_after_s: float = 0.0
     exits_after_s: float | None = 0.1  # None means that the command hangs
     exit_code: int = 0
-    # When the command kills whichever process is running by then and exits, as some scripts do.
+    # After this time, the command kills any running process of the node and exits, like some
+    # stop scripts.
     kills_after_s: float | None = None
     kill_delay_s: float = 0.0  # how long the killed process takes to exit
     is_visible_on_host: bool = True  # the host can report whether the command is still running
@@ -74,7 +75,7 @@ class CommandBehaviour(CompactRepr):
 def every_attempt(start: CommandBehaviour) -> tuple[CommandBehaviour, ...]:
     """Return ``start_attempts`` in which every retry behaves like ``start``.
 
-    After a single failed start, the tool would retry and the roll would succeed.
+    Use it to keep a broker down: if only the first start failed, the tool's retry would succeed.
     """
     return (start,) * 40
 

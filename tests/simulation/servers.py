@@ -121,8 +121,8 @@ class Server(StrictAttributes):
 
     @property
     def is_healthy(self) -> bool:
-        # With --isr-grace, a disrupted broker may lag. The tests check each stop separately
-        # instead.
+        # With --isr-grace, a disrupted broker is treated as healthy even if it lags. The tests
+        # check the safety of each stop separately.
         may_lag = bool(self._world.schedule.isr_grace_s and self.last_disrupted_at)
         return self._serves and (self.caught_up or may_lag) and not self.frozen
 

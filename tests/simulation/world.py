@@ -360,7 +360,7 @@ class World(StrictAttributes):
         return 1000
 
     def topic_id(self) -> str:
-        """Return the ID of "topic", which changes if that is deleted and created again."""
+        """Return the ID of "topic", which changes if the topic is deleted and created again."""
         return "original"
 
     def name_of(self, node_id: int) -> str:
@@ -428,7 +428,8 @@ class World(StrictAttributes):
     def _are_tolerated(self, unhealthy_brokers: list[Node]) -> bool:
         """Return whether these unhealthy brokers are tolerated.
 
-        At most one is, if it is merely out of sync and still to be restarted, as that may fix it.
+        A single broker is tolerated if it is only out of sync and is still to be restarted,
+        because the restart may fix it.
         """
         return not unhealthy_brokers or (
             len(unhealthy_brokers) == 1

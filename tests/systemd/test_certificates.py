@@ -129,6 +129,7 @@ def test_bad_key_store_stops_no_broker(
     (problem,) = lines_with(result, code)
     assert f"{DIRECTORY}/server.jks" in problem
     assert PASSWORD not in result.output
+    # systemd gives a unit a new invocation id at each start, so no broker was restarted.
     assert tls.invocations == invocations
 
 
@@ -149,6 +150,8 @@ def test_roll_activates_renewed_certificates(tls: TlsFleet, options: tuple[str, 
 
 
 def test_store_that_a_dynamic_setting_overrides_is_unchecked(tls: TlsFleet, node: Node) -> None:
+    """The properties file names an expired store, but a dynamic setting points to good.jks, the
+    fixture's valid copy. The expired store must therefore not block the roll."""
     alter_configs = (
         f"java -Xmx64m -XX:TieredStopAtLevel=1 -cp '{LIBS}/*' kafka.admin.ConfigCommand --alter "
         f"--bootstrap-server {address_of(node.id)}:9092 --broker {node.id}"
@@ -176,6 +179,7 @@ def test_broker_is_not_stopped_if_its_key_store_becomes_invalid_after_the_prefli
     run = launch(
         tls.fleet, "--broker-ids", "2", "--unhealthy-time-limit", "20", "--check-count", "8"
     )
+    # This line shows that the preflight has read the valid store. Now swap in the expired one.
     run.wait_for("earliest certificate expiry", STEP_TIMEOUT)
     node.system.run(f"cd {DIRECTORY} && mv expired.jks server.jks")
 
@@ -209,6 +213,7 @@ def test_hook_that_installs_an_expired_certificate_aborts_the_roll_after_one_bro
     assert result.exit_code == ExitCode.ENDED_EARLY, result.output
     assert len(lines_with(result, "certificate-not-valid")) == 1
     assert len(restarted) == 1
+    # The restarted broker serves the expired certificate, so the resume command includes it too.
     resume_arguments = shlex.split(json.loads(report.read_text())["resume"])
     assert sorted(resume_arguments[resume_arguments.index("--broker-ids") + 1].split(",")) == [
         "1",
@@ -218,6 +223,7 @@ def test_hook_that_installs_an_expired_certificate_aborts_the_roll_after_one_bro
 
 
 def test_start_is_not_retried_if_the_store_does_not_open(tls: TlsFleet, node: Node) -> None:
+    """The code broker-cannot-start means that the tool gave up because the error is permanent."""
     tls.install_key_store(node, days=100, password="another password")
 
     try:
@@ -239,6 +245,7 @@ def test_expired_certificate_that_is_already_served_is_a_warning(
     assert result.exit_code == 0, result.output
     assert len(lines_with(result, "certificate-not-valid")) == 1
 
+    # If the tool itself connects to the TLS listener, it must name the expiry as the cause.
     client = tmp_path / "client.properties"
     client.write_text(
         f"security.protocol=SSL\nssl.truststore.type=PEM\n"

@@ -72,6 +72,8 @@ def test_broken_setting_is_a_warning_if_a_command_may_fix_it(fleet: Fleet, node:
 
 
 def test_guard_does_not_start_a_broker_that_was_left_stopped(fleet: Fleet, node: Node) -> None:
+    """The upgrade deletes log.dirs, so the tool leaves the broker stopped on purpose. The guard,
+    which starts the broker if the tool dies, must exit without starting it."""
     upgrade = f"sed -i /^log.dirs=/d {node.properties}"
     with with_sudoers(node, FULL_SUDO), with_setting(node, "# restored after the test"):
         result = fleet.roll("--broker-ids", "2", "--while-stopped", upgrade)
@@ -87,11 +89,13 @@ def test_guard_does_not_start_a_broker_that_was_left_stopped(fleet: Fleet, node:
 def test_restricted_login_gets_the_sudoers_line_that_allows_the_check(
     fleet: Fleet, node: Node
 ) -> None:
+    """By default, the SSH user may only stop and start Kafka, and cannot read this node's file."""
     count_refusals = "journalctl --quiet -t sudo | grep -c 'not allowed' || true"
     refusals = node.system.run(count_refusals)
     result = fleet.roll("--broker-ids", "2", "--dry-run")
     assert result.exit_code == 0, result.output
     (notice,) = [line for line in result.output.splitlines() if "[configuration-unchecked]" in line]
+    # The tool tried no forbidden sudo command, which the journal would have recorded.
     assert node.system.run(count_refusals) == refusals
 
     advice = f"ALL=({SERVICE_USER}) NOPASSWD: /bin/sh"

@@ -86,8 +86,8 @@ def test_crash_loop_is_reported_when_systemd_gives_up(fleet: Fleet) -> None:
 def test_run_aborts_as_soon_as_the_journal_shows_a_broken_configuration(
     fleet: Fleet, restart: str
 ) -> None:
-    """The SSH user must be able to read the journal. Two failed starts are the proof, whether the
-    tool or systemd makes the second attempt."""
+    """The SSH user must be able to read the journal. The run aborts after two failed starts.
+    With Restart=no the tool makes both attempts, and otherwise systemd makes the second one."""
     node = fleet.nodes[2]
     override_unit(node, f"Restart={restart}", "RestartSec=2")
     node.system.run(f"usermod -a -G adm,systemd-journal {OPERATOR}")
@@ -98,6 +98,7 @@ def test_run_aborts_as_soon_as_the_journal_shows_a_broken_configuration(
         node.system.run(f"usermod -G '' {OPERATOR}")
 
     assert result.code == "broker-cannot-start", result.output
+    # `roll_with_broken_properties` sets num.network.threads=many.
     cause = "Invalid value many for configuration num.network.threads"
     assert cause in result.last_message
 
@@ -164,6 +165,7 @@ def test_slow_ssh_login_delays_the_roll_but_does_not_abort_it(fleet: Fleet) -> N
 
 
 def test_host_with_hidepid_is_rolled_using_the_unit_state(fleet: Fleet) -> None:
+    """With hidepid=2, the SSH user `ops` cannot see other users' processes, including Kafka's."""
     system = fleet.systems[1]
     nodes = fleet.brokers
     old_invocations = {node.id: node.invocation for node in nodes}
@@ -213,6 +215,7 @@ def test_unit_changes_without_a_daemon_reload_are_detected(systems: Fleet) -> No
         system.write(f"{directory}/{file}", "[Service]\nExecStart=\nExecStart=/bin/sleep 99\n")
         assert needs_daemon_reload(), file
         system.run("systemctl daemon-reload")
+    # A drop-in directory that is a symlink must not be mistaken for a change.
     system.run(f"cd /{directory}; mv other.service.d /srv/d; ln -s /srv/d other.service.d")
     system.run("systemctl daemon-reload")  # systemd lists the drop-ins under the symlink's target
 

@@ -20,6 +20,7 @@ def test_guard_starts_the_broker_after_the_run_is_killed(fleet: Fleet) -> None:
     assert wait_until(lambda: node.invocation not in ("", old_invocation), RESTART_TIMEOUT), (
         node.journal()
     )
+    # The guard exits once the broker keeps running. Its log is complete only after that.
     find_guard = "pgrep -f [r]olling-restart-guard"
     assert wait_until(
         lambda: not node.system.run(find_guard, check=False).strip(), 2 * RESTART_TIMEOUT
@@ -35,6 +36,7 @@ def test_guard_starts_the_broker_after_the_run_is_killed(fleet: Fleet) -> None:
 
 
 def test_host_with_kill_user_processes_is_reported(fleet: Fleet) -> None:
+    """With this setting, logind would kill the guard as soon as the tool's SSH session ends."""
     system = fleet.nodes[1].system
     system.write("etc/systemd/logind.conf.d/kill.conf", "[Login]\nKillUserProcesses=yes\n")
     system.run("systemctl restart systemd-logind")

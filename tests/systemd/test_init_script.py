@@ -54,6 +54,8 @@ def node(fleet: Fleet) -> Iterator[Node]:
 def test_start_is_retried_if_the_broker_crashes_but_its_unit_stays_active(
     fleet: Fleet, node: Node
 ) -> None:
+    """If the marker file exists, the init script deletes it and runs /bin/false instead of
+    Kafka."""
     node.system.write(CRASH_ONCE_MARKER.lstrip("/"), "")
 
     result = fleet.roll("--broker-ids", str(node.id))

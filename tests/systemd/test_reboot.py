@@ -23,6 +23,7 @@ def test_each_host_reboots_once_and_its_broker_comes_back(fleet: Fleet) -> None:
             )
         port_monitor = stack.enter_context(fleet.port_monitor())
         run = fleet.launch("--bootstrap-server", fleet.bootstrap, *QUICK_CHECKS, "--reboot")
+        # The hosts are containers, which exit on a reboot, so the test has to boot them again.
         while run.is_running():
             for system in fleet.systems.values():
                 system.boot_again()
@@ -33,4 +34,5 @@ def test_each_host_reboots_once_and_its_broker_comes_back(fleet: Fleet) -> None:
     assert result.output.count("the host rebooted") == 3
     assert port_monitor.max_down_at_once() == 1
     new_boot_ids = {system.run(f"cat {BOOT_ID}") for system in fleet.systems.values()}
+    # Each of the three hosts has an old boot id and a different new one.
     assert len(old_boot_ids | new_boot_ids) == 6

@@ -41,6 +41,7 @@ def test_monthly_patching_is_silent_and_needs_only_its_sudoers_line(fleet: Fleet
     cluster_file.parent.mkdir(exist_ok=True)
     cluster_file.write_text(CLUSTER_FILE.format(brokers=fleet.bootstrap))
     sudoers = recipe_block("NOPASSWD").replace("NAME", OPERATOR)
+    # "0 4 1" finds the guide's crontab entry, whose first five fields are the schedule.
     *_schedule, commands = recipe_block("0 4 1").split(maxsplit=5)
     boot_ids = {system.run(f"cat {BOOT_ID}") for system in systems}
 
@@ -71,6 +72,8 @@ def test_monthly_patching_is_silent_and_needs_only_its_sudoers_line(fleet: Fleet
 
 
 def test_configuration_change_works_if_the_directory_is_private(fleet: Fleet) -> None:
+    """Only the service user can enter /etc/kafka. To read the file's modification time, --if-newer
+    therefore needs the sudoers rule that allows a shell as that user."""
     service_rule = recipe_block("(root) NOPASSWD", "setup.rst")
     shell_rule = recipe_block("(kafka) NOPASSWD", "setup.rst")
     if_newer = ("--if-newer", "/etc/kafka/server.properties")

@@ -28,6 +28,7 @@ REQUIRE_TTY = f"Defaults requiretty\n{OPERATOR} ALL=(root) NOPASSWD: ALL\n"
 def test_roll_is_refused_if_sudo_would_reject_the_start_command(
     fleet: Fleet, sudoers: str, code: str, expected_error: str
 ) -> None:
+    """The .bashrc prints an unrelated tput error, which must not hide the message from sudo."""
     root = fleet.nodes[2].system.root
 
     with (
@@ -44,6 +45,7 @@ def test_roll_is_refused_if_sudo_would_reject_the_start_command(
 
 
 def test_ssh_and_sudo_passwords_are_used_but_never_printed(fleet: Fleet) -> None:
+    """No key is authorized and sudoers lacks NOPASSWD, so the roll needs both passwords."""
     node = fleet.nodes[2]
     password = "correct horse"
     node.system.run(f"echo '{OPERATOR}:{password}' | chpasswd")

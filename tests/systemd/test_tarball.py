@@ -103,6 +103,8 @@ LOGINS = {
 @pytest.mark.parametrize("login", LOGINS)
 @pytest.mark.parametrize("layout", ["ExecStart", "shell", "relative", "link"])
 def test_file_of_the_new_release_is_checked_before_the_run(releases, layout, login):
+    """The broker still runs Kafka 4.1, but its next start will use 4.4. The new release's file
+    first lacks the retention line, then is missing, and finally only changes num.io.threads."""
     unit_lines, sudo = LOGINS[login]
     releases.start_old_release(layout, unit_lines)
     releases.system.run(SWITCH_RELEASE)
@@ -137,6 +139,8 @@ def test_file_of_the_new_release_is_checked_before_the_run(releases, layout, log
     ],
 )
 def test_file_of_the_new_release_is_checked_before_the_start(releases, layout, login):
+    """The release is switched while the broker is stopped. If the new file lacks the retention
+    line, the broker is never started. If the file has a harmless change, the upgrade succeeds."""
     unit_lines, sudo = LOGINS[login]
     releases.start_old_release(layout, unit_lines)
     releases.write_new_properties(releases.full_properties.replace(RETENTION, ""))
@@ -165,6 +169,8 @@ def test_missing_properties_file_of_the_new_release_is_reported_after_the_switch
 
 
 def test_properties_file_with_a_relative_path_in_a_wrapper_is_partly_checked(releases):
+    """A wrapper script hides which file the next start will read, so the plan must not claim that
+    no setting differs. A line that is deleted from the current file is still detected."""
     releases.start_old_release("wrapper")
     result = releases.roll("--dry-run")
     assert result.exit_code == 0
@@ -200,9 +206,11 @@ def test_broker_is_stopped_again_if_the_new_release_started_without_its_retentio
 
     if layout == "wrapper":
         assert releases.node.invocations() != invocations
+    # Despite Restart=always, systemd must not start the broker again.
     time.sleep(5)
     assert releases.node.pid == 0
 
+    # A roll on the old release clears the recorded data loss.
     releases.start_old_release(layout)
     assert releases.roll().exit_code == 0
 
@@ -214,6 +222,7 @@ def test_documented_tarball_recipe_upgrades_a_broker(releases):
         return recipe_block(containing, "upgrade.rst").replace("/opt", "/srv")
 
     releases.start_old_release("link")
+    # The tarball has Kafka's sample settings, which the recipe must replace with the broker's.
     releases.write_new_properties("log.dirs=/tmp/kraft-combined-logs\nlog.retention.hours=168\n")
     rename = "--transform s,^kafka-4.4,kafka_2.13-4.4.0,"
     releases.system.run(f"tar -cf /kafka_2.13-4.4.0.tgz -I 'gzip -1' {rename} -C /srv kafka-4.4")

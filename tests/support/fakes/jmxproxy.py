@@ -13,7 +13,7 @@ ACCESS = MetricsAccess(port=9090, prefix="jmxproxy/localhost:9099/", timeout=30)
 class FakeJmxProxy(FakeServer):
     """A JMXProxy with a prepared response for each path. ``delete`` is its HTTP status for DELETE.
 
-    Unless it is given, the response for a whole MBean is built from those for its attributes.
+    If a whole MBean has no prepared response, one is built from the responses for its attributes.
     """
 
     def __init__(self, answers: dict[str, Any] | None = None, delete: int = 200) -> None:

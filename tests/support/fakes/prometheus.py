@@ -51,7 +51,7 @@ LAG = "kafka_controller_kafkacontroller_lastappliedrecordlagms"
 
 
 class FakeExporter(FakeServer):
-    """An exporter that first serves the responses in ``first_responses``, and then always ``text``."""
+    """An exporter that serves ``first_responses`` in order, and then always ``text``."""
 
     def __init__(self, text: str = HEALTHY_SCRAPE, first_responses: Any = ()) -> None:
         super().__init__()

@@ -15,7 +15,7 @@ def node_process(java, *arguments, executable="/bin/sh", **options):
     process = subprocess.Popen(command, executable=executable, start_new_session=True, **options)
     try:
         while not Path(f"/proc/{process.pid}/cmdline").read_bytes():
-            time.sleep(0.001)  # it is empty for a moment after Popen returns
+            time.sleep(0.001)  # the command line is empty for a moment after Popen returns
         yield process.pid
     finally:
         os.killpg(process.pid, signal.SIGKILL)

@@ -44,7 +44,10 @@ UNSENT = SshError("no route", sent=False)
 
 
 def sent_command(clock: WorldClock, outcome: Any, still_runs: Any = lambda: True) -> Command:
-    """Return a command that was just sent. ``outcome`` is its result, its error, or `STILL_RUNNING`."""
+    """Return a command that was just sent.
+
+    ``outcome`` is its result, its error, or `STILL_RUNNING`.
+    """
     future: Future[CommandResult] = Future()
     if isinstance(outcome, Exception):
         future.set_exception(outcome)
