@@ -51,6 +51,8 @@ def harness() -> Iterator[BothLocksHarness]:
 
 
 def test_zookeeper_run_locks_out_a_kafka_run(harness: BothLocksHarness) -> None:
+    """`both_locks` belongs to ann's run, which uses ZooKeeper. Bob's run uses only the
+    group lock."""
     harness.both_locks.take()
     harness.both_locks.show([Broker(2, "b2")])
     harness.both_locks.write_marker("2 is down")
@@ -62,12 +64,14 @@ def test_zookeeper_run_locks_out_a_kafka_run(harness: BothLocksHarness) -> None:
 
 
 def test_kafka_run_locks_out_a_zookeeper_run(harness: BothLocksHarness) -> None:
+    """Bob's run holds the group lock, which a ZooKeeper run also needs during a migration."""
     harness.cluster.acquire("bob")
     with pytest.raises(LockHeld, match="bob on h"):
         harness.both_locks.take()
 
 
 def test_group_lock_is_taken_only_once_the_migration_begins(harness: BothLocksHarness) -> None:
+    """A run holds the group lock by being the only member of a consumer group."""
     harness.is_migrating = False
     harness.both_locks.take()
     was_lost = harness.both_locks.ensure_held()
@@ -92,11 +96,13 @@ def test_run_stops_if_another_run_took_the_group_lock_first(harness: BothLocksHa
 
 def test_loss_of_either_lock_is_reported_with_its_cause(harness: BothLocksHarness) -> None:
     harness.both_locks.take()
+    # The ZooKeeper lock is lost. The fake lock always gives "with the session" as the cause.
     harness.zookeeper_lock.was_lost = True
     was_lost = harness.both_locks.ensure_held()
     assert was_lost
     assert harness.both_locks.loss == "with the session"
 
+    # The group lock is lost.
     harness.cluster.groups.lose_group_state()
     was_lost = harness.both_locks.ensure_held()
     assert was_lost

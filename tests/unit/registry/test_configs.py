@@ -45,6 +45,8 @@ def next_settings_with_retention(running, hours):
 
 @pytest.mark.parametrize("is_dynamic", [False, True])
 def test_static_value_comes_from_the_synonyms(is_dynamic):
+    """The recorded broker has log.retention.hours=720 in its file, and Kafka's default is 168. With
+    `is_dynamic`, the broker also has a dynamic log.retention.ms."""
     running = read_running_settings(
         FakeState(broker_settings=recorded_configs.broker_settings(is_dynamic))
     )
@@ -56,6 +58,8 @@ def test_static_value_comes_from_the_synonyms(is_dynamic):
 
 @pytest.mark.parametrize("is_dynamic", [False, True])
 def test_dynamic_milliseconds_override_the_hours_in_the_file(is_dynamic):
+    """The broker has log.retention.hours=720 in its file. With `is_dynamic`, it also has a dynamic
+    log.retention.ms, so removing or editing the line in the file changes nothing."""
     running = read_running_settings(
         FakeState(broker_settings=recorded_configs.broker_settings(is_dynamic))
     )

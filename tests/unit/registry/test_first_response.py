@@ -63,6 +63,8 @@ class FakeServers:
 def test_first_response_wins_and_a_silent_server_delays_only_briefly(
     names, expected_response, expected_requests, max_duration_s
 ):
+    """Each fake server behaves as its name says, and responds with its name. The next server is
+    queried after a failure, or after at most PATIENCE_S without a response."""
     servers = FakeServers()
     started_at = time.monotonic()
     addresses = [(name, 1) for name in names]
@@ -75,6 +77,7 @@ def test_first_response_wins_and_a_silent_server_delays_only_briefly(
 
 
 def test_authentication_failure_is_raised_immediately() -> None:
+    """The fake server named "denied" rejects the password. Server "b" would respond."""
     servers = FakeServers()
     with pytest.raises(RegistryDenied, match="wrong password"):
         first_response([("denied", 1), ("b", 1)], servers.ask, timeout=5, threads=THREADS)
@@ -107,6 +110,7 @@ def test_authentication_failure_is_raised_immediately() -> None:
 def test_failure_of_all_servers_lists_each_reason_once_within_the_timeout(
     names, timeout, expected_message
 ):
+    """A "down" server refuses the connection with the advice "Start it". A "frozen" one hangs."""
     started_at = time.monotonic()
     with pytest.raises(RegistryUnavailable, match=expected_message) as raised:
         first_response([(name, 1) for name in names], FakeServers().ask, timeout, THREADS)

@@ -94,6 +94,7 @@ def test_second_run_sees_the_lock_holder_until_the_release(cluster: LockCluster)
     assert cluster.groups._group.state == "Dead"
     assert cluster.groups._group.pending == set()
 
+    # Every run in this fake cluster is on host "h" with pid 7. Its session lasts 15 s.
     lock = cluster.acquire("ann")
     with pytest.raises(LockHeld, match="ann on h, pid 7, since 2026.*expires within 15 s"):
         other_lock.take()
@@ -131,7 +132,7 @@ def test_run_that_joins_during_acquisition_does_not_get_the_lock(cluster: LockCl
     second_run = threading.Thread(target=join_late)
 
     def start_second_run(join_number: int) -> None:
-        # The first run needs two JoinGroup requests for its initial join.
+        # The first run joins with two JoinGroup requests, so it is a member by the third.
         if join_number == 3:
             second_run.start()
             wait_until(lambda: len(cluster.groups.members) == 2)
@@ -155,6 +156,7 @@ def test_heartbeats_keep_the_holder_in_the_group(cluster: LockCluster) -> None:
         cluster.clock.advance(seconds)
         wait_until(lambda: heartbeat_count() >= expected_count)
 
+    # One and a half session timeouts pass, so the member would expire without heartbeats.
     for _ in range(3):
         advance_and_wait_for_two_heartbeats(SESSION_S / 2)
 
@@ -168,14 +170,17 @@ def test_a_holder_survives_the_move_of_its_coordinator(cluster: LockCluster) -> 
     cluster.groups.move_coordinator(loading_s=8.0)
     started_at = cluster.clock.now()
     assert was_held_continuously(lock)
+    # The check waits 8 s for the new coordinator to load. The upper limit is only a loose bound.
     assert 8 <= cluster.clock.now() - started_at <= 25
 
+    # Publishing the current broker rejoins the group, and must keep the same member id.
     lock.show([Broker(2, "n2")])
     assert list(cluster.groups.members) == member_ids_before
 
 
 def test_lock_check_without_a_coordinator_times_out(cluster: LockCluster) -> None:
     lock = cluster.acquire("ann")
+    # No broker is the coordinator. The lock check waits 20 s for one to appear.
     cluster.groups.has_coordinator = False
     cluster.groups.move_coordinator()
     stop_heartbeats(lock)
@@ -185,6 +190,7 @@ def test_lock_check_without_a_coordinator_times_out(cluster: LockCluster) -> Non
     assert "create it with fewer replicas" in raised.value.advice
     assert 20 <= cluster.clock.now() - started_at < 30
 
+    # There is a coordinator, but it never responds.
     cluster.groups.has_coordinator = True
     cluster.groups.frozen.add(cluster.groups.coordinator)
     started_at = cluster.clock.now()
@@ -239,10 +245,12 @@ def test_expired_holder_does_not_take_the_lock_from_its_successor(cluster: LockC
     lock.take()
     stop_heartbeats(lock)
     other_lock = cluster.lock("bob", since="2026-06-01")
+    # Ann's session has not expired yet.
     cluster.clock.advance(SESSION_S / 2)
     with pytest.raises(LockHeld):
         other_lock.take()
 
+    # Ann's session expires, bob takes the lock, and ann's run wakes up again.
     cluster.clock.advance(SESSION_S)
     other_lock.take()
     resume_heartbeats(lock)
@@ -269,6 +277,7 @@ def test_lock_is_acquired_if_the_coordinator_moves_during_the_join(cluster: Lock
     lock = cluster.acquire("ann")
 
     assert was_held_continuously(lock)
+    # The coordinator began at the first address, so this shows that both moves happened.
     assert groups.coordinator == groups.addresses[2]
 
 
@@ -305,6 +314,8 @@ def test_unknown_member_that_joins_concurrently_blocks_the_lock(cluster: LockClu
 
 
 def test_lost_join_response_leaves_no_duplicate_member(cluster: LockCluster) -> None:
+    # The response is lost first while the lock is acquired, and then while `show` rejoins the
+    # group.
     cluster.groups.lost_responses = ["join"]
     lock = cluster.acquire("ann")
     assert len(cluster.groups.members) == 1
@@ -375,6 +386,7 @@ def test_lock_is_treated_as_held_if_the_group_rebalances_until_the_timeout() -> 
     )
 
     assert "still rebalancing" in cluster.lock("bob").holder()
+    # The fake cluster gives each lock a timeout of 10 s.
     assert cluster.clock.now() - started_at == 10
 
 
@@ -397,6 +409,7 @@ def test_session_timeout_adapts_to_the_coordinators_minimum(cluster: LockCluster
     cluster.groups.min_session_s = 45.0
     assert cluster.lock("ann").problem() is None
 
+    # `show` rejoins the group, and doubles the 15 s session timeout until it is accepted.
     lock.show([Broker(1, "b1")])
     assert [member.session_s for member in cluster.groups._group.members.values()] == [60.0]
 
@@ -413,6 +426,9 @@ def test_session_timeout_adapts_to_the_coordinators_minimum(cluster: LockCluster
 
 @pytest.mark.parametrize("request_name", ["JoinGroup", "SyncGroup"])
 def test_run_that_fails_to_join_leaves_the_group(cluster: LockCluster, request_name: str) -> None:
+    """The first request succeeds, so the coordinator already knows the run when the
+    rest time out."""
+
     def fail_after_first_request(request_number: int) -> None:
         if request_number > 1:
             raise_timeout(request_number)
@@ -441,6 +457,8 @@ def test_run_that_fails_to_join_leaves_the_group(cluster: LockCluster, request_n
     ],
 )
 def test_lock_goes_to_its_holder_or_else_the_earliest_run(members, expected_holder):
+    """`keeper` picks the group member that gets the lock. "since" is when a member's
+    run started."""
     metadata = {member_id: json.dumps(fields).encode() for member_id, fields in members.items()}
     reversed_metadata = dict(reversed(metadata.items()))
 
@@ -493,6 +511,7 @@ def test_lock_is_acquired_despite_the_initial_rebalance_delay(cluster: LockClust
 def test_join_is_retried_for_five_minutes_only_during_a_rebalance(
     state: str, expected_wait_s: float
 ) -> None:
+    """Outside a rebalance, the usual 20 s timeout for the coordinator applies."""
     cluster = SimulatedTimeCluster()
 
     def time_out_join(join_number: int) -> None:
@@ -523,5 +542,6 @@ def test_heartbeats_stop_quietly_after_the_lock_is_released_or_lost(
     with caplog.at_level(logging.DEBUG):
         cluster.clock.sleep(SESSION_S)
 
+    # The last request is the heartbeat that detects the loss, or the one that leaves the group.
     assert cluster.groups.requests == ["heartbeat" if is_lost else "leave"]
     assert [record for record in caplog.records if record.thread == threading.get_ident()] == []

@@ -77,11 +77,13 @@ def make_sasl_client(password: str = "secret", mechanism: str = "PLAIN") -> Kafk
 
 
 def test_cluster_lists_brokers_including_fenced_ones(node: FakeKafka) -> None:
+    """The fake node belongs to "fake-cluster" and knows brokers 1 to 3, of which 3 is fenced."""
     nodes = make_client().cluster(node.address, TIMEOUT_S)
     assert nodes.cluster_id == "fake-cluster"
     assert nodes.brokers == THREE_BROKERS
     assert nodes.fenced == {3}
 
+    # A controller's listener responds with this error.
     node.state.errors = {"DescribeCluster": "MISMATCHED_ENDPOINT_TYPE"}
     with pytest.raises(KafkaUnavailable, match="it is a controller: use a broker's listener"):
         make_client().cluster(node.address, TIMEOUT_S)
@@ -114,6 +116,8 @@ def test_cluster_lists_brokers_including_fenced_ones(node: FakeKafka) -> None:
 def test_randomly_changing_controller_id_indicates_kraft(
     node, first_controller_ids, expected_kraft
 ):
+    """A KRaft cluster names a random broker as its controller. With ZooKeeper, the id changes only
+    at an election, so three or more changes are treated as KRaft."""
     # The node reports each id in the list in turn, and then always reports 3.
     node.state.leader = 3
     node.state.next_controller_ids = first_controller_ids
@@ -138,6 +142,7 @@ def test_ping_distinguishes_serving_refused_and_silent_listeners(node: FakeKafka
     assert not pings[4].serves
     assert not pings[4].refused
 
+    # A ping also detects KRaft mode, from the broker's support for DescribeQuorum.
     for version, is_kraft in (UNSUPPORTED, False), (0, True):
         node.state.versions = {"DescribeQuorum": version}
         status_by_id = make_client().serves({1: node.address}, TIMEOUT_S)
@@ -190,6 +195,7 @@ def test_partitions_are_read_in_every_metadata_version(node: FakeKafka, version:
     assert metadata.partitions == 5
     assert metadata.unknown == ""
     assert metadata.under_replicated == (under_replicated, leaderless)
+    # Only clicks-1 prefers broker 1 or 3 (its first replica) and is led by another broker.
     assert metadata.led_by_others == (under_replicated,)
     assert metadata.offline == (leaderless, Partition("dead", 1, replicas=(3,), isr=(3,), leader=3))
 
@@ -232,6 +238,7 @@ def test_replicas_of_named_topics_are_read_without_creating_one(
 
 
 def test_release_is_inferred_from_the_supported_api_versions(node: FakeKafka) -> None:
+    """The fake node has the API versions of Kafka 4.1, except for those that a case overrides."""
     api_versions_by_release = {
         "4.1": {},
         "3.8": {"Produce": 11, "ListOffsets": 8},
@@ -259,6 +266,7 @@ def test_finalized_and_supported_metadata_versions_are_read(node: FakeKafka) -> 
     # A broker in ZooKeeper mode has no metadata.version.
     assert make_client().metadata_version(node.address, TIMEOUT_S) == (0, 0)
 
+    # This broker supports up to level 27 (Kafka 4.1), but its cluster still uses 25 (Kafka 4.0).
     node.session = UnfinalizedUpgradeSession
     finalized, supported = make_client().metadata_version(node.address, TIMEOUT_S)
     assert finalized == 25
@@ -266,6 +274,7 @@ def test_finalized_and_supported_metadata_versions_are_read(node: FakeKafka) -> 
 
 
 def test_topic_errors_are_reported_as_unknown(node: FakeKafka) -> None:
+    """Topics that were just deleted or created are normal, so "gone" and "new" are not reported."""
     node.state.errors = {"Metadata": "129"}
     node.state.topic_errors = {
         "gone": "UNKNOWN_TOPIC_OR_PARTITION",
@@ -289,11 +298,13 @@ def test_min_isr_of_all_topics_is_read_in_one_request(node: FakeKafka) -> None:
         )
         assert node.state.requests.count("DescribeConfigs") == expected_requests
 
+    # A denied topic is reported with the ACL to add, and the other topic is still read.
     node.state.min_isr = {"clicks": 2, "secret": "TOPIC_AUTHORIZATION_FAILED"}
     minimums = make_client().minimums(node.address, ["clicks", "secret"], TIMEOUT_S)
     assert minimums.by_topic == {"clicks": 2}
     assert "DescribeConfigs --topic secret`" in minimums.unknown
 
+    # Any other error, or a response without the setting, leaves the min ISR unknown.
     for error, expected_reason in (
         ("REQUEST_TIMED_OUT", "REQUEST_TIMED_OUT"),
         ("", "(no such setting)"),
@@ -339,10 +350,12 @@ def test_quorum_reports_the_lag_of_its_members(node: FakeKafka) -> None:
     node.state.voters = (
         FakeReplica(101, log_end=500, caught_up_ms=1_000_000),
         FakeReplica(102, log_end=498, caught_up_ms=999_500),
+        # This voter has never caught up, so its lag is unknown. Its log end defaults to 100.
         FakeReplica(103),
         # A timestamp up to 1 s ahead of the leader's is treated as current.
         FakeReplica(104, log_end=9, caught_up_ms=1_001_000),
-        # The leader's clock was set back, so the lag of these two is estimated from offsets.
+        # The leader's clock was set back, so the lag of these two is estimated from offsets,
+        # at 0.5 s for each missing record.
         FakeReplica(105, log_end=440, caught_up_ms=1_060_000),
         FakeReplica(106, log_end=499, caught_up_ms=1_060_000),
     )
@@ -363,6 +376,7 @@ def test_quorum_reports_the_lag_of_its_members(node: FakeKafka) -> None:
         assert [voter.behind_s for voter in quorum.voters[:2]] == [0.0, behind_s]
         assert quorum.hosts == ()
 
+    # The request fails on an error code, without a leader, and without the API.
     for error_location in ("DescribeQuorum", "DescribeQuorumPartition"):
         node.state.errors = {error_location: "NOT_LEADER_FOR_PARTITION"}
         with pytest.raises(KafkaUnavailable, match="is not responding: .*NOT_LEADER"):
@@ -392,6 +406,7 @@ def test_loading_coordinator_is_detected(node: FakeKafka) -> None:
 
 
 def test_group_lock_and_recovery_marker_work_over_the_kafka_protocol(node: FakeKafka) -> None:
+    """HOLDER describes the run of user ann on host h, with pid 7, since 2026."""
     groups = FakeGroups(FastClock(speed=5), count=1)
     node.state.groups = groups
     groups.addresses[:] = [node.address]
@@ -425,6 +440,7 @@ def test_group_lock_and_recovery_marker_work_over_the_kafka_protocol(node: FakeK
 
 def test_wrong_password_is_reported_and_not_shown(node: FakeKafka) -> None:
     node.state.users = {"alice": "secret"}
+    # By default, the client authenticates as alice with the correct password.
     make_sasl_client().cluster(node.address, TIMEOUT_S)
     expected_requests = ["ApiVersions", "SaslHandshake", "SaslAuthenticate", "DescribeCluster"]
     assert node.state.requests == expected_requests
@@ -440,6 +456,7 @@ def test_wrong_password_is_reported_and_not_shown(node: FakeKafka) -> None:
     with pytest.raises(RegistryDenied, match="SASL_AUTHENTICATION_FAILED"):
         make_sasl_client(password="").cluster(node.address, TIMEOUT_S)
 
+    # A missing ACL has a different code, and its advice names the authenticated user.
     node.state.errors = {"DescribeQuorum": "CLUSTER_AUTHORIZATION_FAILED"}
     with pytest.raises(RegistryDenied) as raised:
         make_sasl_client().quorum(node.address, TIMEOUT_S)
@@ -463,6 +480,7 @@ def test_wrong_password_is_reported_and_not_shown(node: FakeKafka) -> None:
 def test_sasl_mismatch_with_the_listener_is_reported(
     node: FakeKafka, users: dict[str, str] | None, mechanism: str, expected_message: str
 ) -> None:
+    """With `users=None`, the listener has no SASL. With an empty mechanism, the client has none."""
     node.state.users = users
     client = make_sasl_client(mechanism=mechanism) if mechanism else make_client()
     with pytest.raises((RegistryDenied, KafkaUnavailable), match=expected_message) as raised:
@@ -475,6 +493,7 @@ def test_sasl_mismatch_with_the_listener_is_reported(
         1: ListenerStatus(serves=True, is_kraft=True)
     }
 
+    # Only the SCRAM-SHA-256 case gets past the handshake. No other case may send credentials.
     if mechanism != "SCRAM-SHA-256":
         assert "SaslAuthenticate" not in node.state.requests
 
@@ -524,9 +543,11 @@ def fake_gssapi(monkeypatch: pytest.MonkeyPatch) -> None:
         pytest.param({"ticketCache": "/run/cc"}, {"ccache": "/run/cc"}, id="ticket cache"),
     ],
 )
-def test_kerberos_prefers_the_keytab_to_the_ticket_cache(
+def test_kerberos_uses_the_configured_keytab_or_ticket_cache(
     fake_gssapi, options, expected_credentials
 ):
+    """In place of a token, the fake gssapi library returns the credentials and service
+    that it got."""
     login = Login(option="", user="alice", password=Secret(""))
     access = KafkaAccess(
         tls=None, login=login, sasl_mechanism="GSSAPI", options={"service": "kafka", **options}
@@ -564,15 +585,18 @@ def test_tls_verifies_the_broker_against_the_trusted_ca(tmp_path: Path) -> None:
         assert client.serves({1: node.address}, TIMEOUT_S) == {
             1: ListenerStatus(serves=True, is_kraft=True)
         }
+        # The broker closes the connection after the TLS handshake.
         node.state.behaviour = "close"
         with pytest.raises(KafkaUnavailable, match="TLS: .* does it require a client certificate"):
             client.cluster(node.address, TIMEOUT_S)
+        # The client trusts a different CA.
         client = make_client(load_tls("ssl", ca=str(other_ca.file), cert=None, key=None))
         with pytest.raises(
             KafkaUnavailable, match="TLS: its certificate is signed by an unknown CA"
         ):
             client.cluster(node.address, TIMEOUT_S)
         assert not client.serves({1: node.address}, TIMEOUT_S)[1].refused
+        # A client without TLS is advised to configure it.
         with pytest.raises(KafkaUnavailable) as raised:
             make_client().cluster(node.address, SHORT_TIMEOUT_S)
         assert "FILE (as for Kafka" in raised.value.advice
@@ -591,6 +615,7 @@ def test_an_expired_server_certificate_has_its_own_advice(
 ) -> None:
     ca = CertificateAuthority(tmp_path, days=ca_days)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    # Exactly one certificate has expired: the server's if the CA is valid, and otherwise the CA's.
     context.load_cert_chain(ca.issue("server", "127.0.0.1", days=-ca_days))
     with FakeKafka(tls=context) as node:
         client = make_client(load_tls("ssl", ca=str(ca.file), cert=None, key=None))
@@ -706,6 +731,8 @@ def test_non_kafka_server_fails_in_time(
 def test_oversized_later_response_is_still_treated_as_kafka(
     node: FakeKafka, size: int, expected_message: str
 ) -> None:
+    """A huge size in the first response suggests another protocol. Here, the node has already
+    responded as Kafka when it announces a huge response and closes the connection."""
     with (
         pytest.raises(KafkaUnavailable, match=expected_message),
         make_client().open(node.address, TIMEOUT_S) as session,
@@ -716,7 +743,7 @@ def test_oversized_later_response_is_still_treated_as_kafka(
 
 
 def test_all_steps_of_a_request_share_one_deadline(node: FakeKafka) -> None:
-    # Each of the four steps fits in the timeout, but together they exceed it.
+    # With SASL, the call takes four requests of 0.04 s each. Together, they exceed the timeout.
     node.state.users = {"alice": "secret"}
     node.state.delay_s = 0.04
     with pytest.raises(KafkaUnavailable, match="within 0.1 s"):
@@ -728,6 +755,7 @@ def test_connect_that_uses_up_the_deadline_is_a_timeout(node: FakeKafka) -> None
         time.sleep(timeout)
         return socket.create_connection(address)
 
+    # The message rounds the timeout of 0.06 s to one decimal place.
     with pytest.raises(KafkaUnavailable, match="within 0.1 s"):
         KafkaClient(KafkaAccess(), Clock(), connect).cluster(node.address, timeout=0.06)
 
@@ -749,12 +777,14 @@ def test_dropped_packets_are_a_timeout_and_not_a_refusal() -> None:
 
 
 def test_local_socket_error_is_not_blamed_on_authentication(node: FakeKafka) -> None:
+    # The first request fails locally, because an unconnected UDP socket cannot send.
     udp_client = KafkaClient(
         KafkaAccess(), Clock(), lambda *_: socket.socket(type=socket.SOCK_DGRAM)
     )
     status = udp_client.serves({1: ("k1", 9092)}, TIMEOUT_S)[1]
     assert status.reason == "Destination address required"
 
+    # A later request fails locally, because the socket is already closed.
     with (
         pytest.raises(KafkaUnavailable, match="is not responding: Bad file descriptor$"),
         make_client().open(node.address, TIMEOUT_S) as session,
@@ -764,6 +794,7 @@ def test_local_socket_error_is_not_blamed_on_authentication(node: FakeKafka) -> 
 
 
 def test_over_ssh_is_advised_only_if_it_is_not_used() -> None:
+    """A client with its own connect function is treated as using --over-ssh. Port 1 is closed."""
     tunnelled_client = KafkaClient(
         KafkaAccess(), Clock(), lambda *_: socket.create_connection(("127.0.0.1", 1))
     )
@@ -816,5 +847,7 @@ def test_requests_leak_no_file_descriptors_and_log_nothing(
             with pytest.raises(KafkaUnavailable):
                 make_client().cluster(silent_node.address, timeout=0.1)
         time.sleep(0.1)
+        # A leak would add at least five descriptors. The fake nodes may still hold a few of their
+        # own.
         assert len(list(descriptors.iterdir())) <= count_before + 3
     assert caplog.records == []

@@ -77,6 +77,8 @@ def combined_cluster() -> Iterator[FakeCluster]:
 def test_brokers_and_controllers_are_found_with_their_hosts(
     kafka: FakeCluster, combined_cluster: FakeCluster
 ) -> None:
+    """`kafka` has brokers 1 to 3 and controllers 101 to 103. Node N is at 127.0.0.N, and broker N
+    is in rack rN. `combined_cluster` has four brokers, of which the first three are also voters."""
     registry = make_registry(kafka, bootstrap_ids=(1, 2))
     first_address = joined(kafka.nodes[1].address)
     assert registry.where == f"KRaft, bootstrap {first_address}, {joined(kafka.nodes[2].address)}"
@@ -97,9 +99,11 @@ def test_brokers_and_controllers_are_found_with_their_hosts(
 
 @pytest.mark.parametrize("host", ["", "h;rm\n"])
 def test_invalid_advertised_host_is_rejected(kafka: FakeCluster, host: str) -> None:
+    # A controller's invalid host is only discarded.
     kafka.set_state(controllers={101: (host, 9093)})
     assert connect_registry(kafka).brokers()[101].host == ""
 
+    # A broker's invalid host causes a refusal.
     kafka.set_state(brokers=(Broker(1, host), *kafka.state.brokers[1:]))
     with pytest.raises(Refused, match="advertised.listeners") as raised:
         connect_registry(kafka)
@@ -123,6 +127,7 @@ def test_fenced_broker_is_not_a_member_and_gets_a_warning(
         connect_registry(kafka), code="node-observes"
     )
 
+    # The extra observers leave, and broker 2 is fenced. Node 9 does not exist.
     kafka.set_state(observers=kafka.state.observers[:3], fenced=frozenset({2}))
     registry = connect_registry(kafka)
     assert 2 not in registry.brokers()
@@ -139,6 +144,8 @@ def test_fenced_broker_is_not_a_member_and_gets_a_warning(
 def test_a_broker_that_lost_its_listener_is_not_down(kafka: FakeCluster) -> None:
     registry = connect_registry(kafka)
     original_brokers = kafka.state.brokers
+    # Without the tool's listener, broker 1 is missing from the metadata and its port is closed. The
+    # quorum still lists the broker as caught up, which shows that it is running.
     kafka.remove_brokers(1)
     kafka.nodes[1].stop()
     assert registry.observe([1])[1].is_present
@@ -155,6 +162,7 @@ def test_a_broker_that_lost_its_listener_is_not_down(kafka: FakeCluster) -> None
 
 
 def test_membership_is_known_if_a_new_broker_is_unreachable(kafka: FakeCluster) -> None:
+    """Broker 4 joins with a closed port. The six original nodes must still be seen as present."""
     registry = connect_registry(kafka)
     kafka.set_state(
         brokers=(*kafka.state.brokers, Broker(4, "127.0.0.4", port=1)),
@@ -173,7 +181,7 @@ def test_unreachable_and_zookeeper_clusters_raise_distinct_errors(kafka: FakeClu
     assert raised.value.advice
 
     kafka.set_state(behaviour="")
-    kafka.keep_in_zookeeper_mode(1, 2, 3)  # all brokers are in ZooKeeper mode
+    kafka.keep_in_zookeeper_mode(1, 2, 3)
     # A controller id that never changes shows that no migration is in progress.
     kafka.set_state(next_controller_ids=[])
     with pytest.raises(Refused, match="uses ZooKeeper.*--zookeeper") as raised:
@@ -196,9 +204,8 @@ def test_servers_of_several_clusters_are_refused(kafka: FakeCluster) -> None:
 
 
 def test_redpanda_is_not_mistaken_for_a_zookeeper_cluster(kafka: FakeCluster) -> None:
-    kafka.keep_in_zookeeper_mode(
-        1, 2, 3
-    )  # like Redpanda, brokers in ZooKeeper mode lack DescribeQuorum
+    # Like Redpanda, brokers in ZooKeeper mode lack DescribeQuorum.
+    kafka.keep_in_zookeeper_mode(1, 2, 3)
     kafka.set_state(cluster_id="redpanda.9f2c")
 
     with pytest.raises(Refused, match="is Redpanda") as raised:
@@ -208,6 +215,7 @@ def test_redpanda_is_not_mistaken_for_a_zookeeper_cluster(kafka: FakeCluster) ->
 
 def test_missing_acl_is_distinguished_from_a_transient_failure(kafka: FakeCluster) -> None:
     registry = connect_registry(kafka)
+    # The long host name checks that the command is not shortened in the report.
     command = f"kafka-acls.sh --bootstrap-server {'b' * 250}:9092 --topic '*'"
 
     def deny(_address: Address, _timeout: float) -> Metadata:
@@ -218,11 +226,14 @@ def test_missing_acl_is_distinguished_from_a_transient_failure(kafka: FakeCluste
     assert state.is_denied
     assert command in state.unknown
 
+    # Now the quorum request times out, before any metadata is requested.
     kafka.set_state(errors=QUORUM_TIMEOUTS)
     assert not registry.state().is_denied
 
 
 def test_state_is_unknown_while_the_quorum_is_lost(kafka: FakeCluster) -> None:
+    """The voters are controllers 101 to 103. `unknown` holds the reason why the state
+    is unknown."""
     registry = connect_registry(kafka)
     kafka.set_state(errors=QUORUM_TIMEOUTS)
     # No voter is blamed while all of them respond.
@@ -292,6 +303,7 @@ def test_voter_with_a_closed_port_cannot_elect_a_leader(
         assert all(voter.is_caught_up for voter in quorum.voters)
         return [voter.can_elect for voter in quorum.voters]
 
+    # The lists are for voters 101, 102 and 103. The host of voter 102 is 127.0.0.102.
     registry = connect_registry(kafka)
     assert can_elect() == [True, True, True]
 
@@ -324,6 +336,7 @@ def test_one_stale_source_does_not_make_a_node_a_member(
 ) -> None:
     registry = connect_registry(kafka)
     original_brokers = kafka.state.brokers
+    # Broker 1 is fenced, but the stale broker does not know that yet.
     kafka.set_state(fenced=frozenset({1}))
     kafka.set_state(stale_broker_id, fenced=frozenset())
     assert presence_of(registry, 1) == [ABSENT]
@@ -364,6 +377,8 @@ def test_check_waits_for_a_broker_to_catch_up_with_the_quorum_leader(kafka: Fake
 
 
 def test_check_waits_briefly_for_a_second_source_but_not_a_third(kafka: FakeCluster) -> None:
+    """A source is a broker whose metadata the check reads. It must have reached the
+    quorum's LOG_END."""
     registry = connect_registry(kafka)
     # Brokers 1 and 2 are caught up, so the check does not wait for broker 3.
     kafka.set_quorum_position(3, log_end=LOG_END - 1)
@@ -380,6 +395,7 @@ def test_state_is_unknown_without_quorum_log_end_offsets(kafka: FakeCluster) -> 
     voters = kafka.state.voters
     observers = kafka.state.observers
     for quorum_changes in (
+        # The leader is not a voter, there is no leader, or the leader's log end is unknown.
         {"leader": 999},
         {"leader": -1},
         {"voters": (FakeReplica(101, log_end=-1, caught_up_ms=NOW_MS), *voters[1:])},
@@ -403,6 +419,7 @@ def test_observed_broker_is_queried_last_and_a_lagging_one_never(
     assert kafka.recipients_of("DescribeCluster") == [2, 3, 1, 3]
     assert kafka.recipients_of("DescribeQuorum") == [2, 1]
 
+    # Broker 2 falls behind the quorum leader, which leaves only broker 3 to report on broker 1.
     kafka.set_quorum_position(2, log_end=LOG_END - 1, caught_up_ms=NOW_MS - 400)
     kafka.request_hosts.clear()
     registry.observe([1])
@@ -432,6 +449,7 @@ def test_last_remaining_broker_reports_its_own_membership(kafka: FakeCluster) ->
 
 
 def test_problem_seen_by_either_of_two_sources_is_reported(kafka: FakeCluster) -> None:
+    """The cluster starts with 60 healthy partitions. The check reads them from brokers 1 and 2."""
     registry = connect_registry(kafka)
     state = registry.state()
     assert state.unknown == ""
@@ -441,6 +459,7 @@ def test_problem_seen_by_either_of_two_sources_is_reported(kafka: FakeCluster) -
     assert state.under_replicated == ()
     assert state.loading == ()
 
+    # Only broker 2 sees a leaderless partition, and then a denied topic.
     kafka.set_state(2, topics={"orders": (replace(PARTITION_WITHOUT_3_IN_ISR, leader=-1),)})
     state = registry.state()
     leaderless_partition = replace(UNDER_REPLICATED_ORDERS, leader=None)
@@ -457,6 +476,7 @@ def test_problem_seen_by_either_of_two_sources_is_reported(kafka: FakeCluster) -
     kafka.set_state(topics={})
     assert registry.state().unknown == "no topic partitions are visible"
 
+    # A denied topic explains why none are visible, so that reason is preferred.
     kafka.set_state(topic_errors={"x": "TOPIC_AUTHORIZATION_FAILED"})
     assert registry.state().unknown == "topic x: no Describe permission"
 
@@ -468,6 +488,7 @@ def test_state_is_unknown_if_the_quorum_leader_changes_during_a_check(
     original_metadata = registry.client.metadata
 
     def metadata_after_election(*args: Any, **kwargs: Any) -> Metadata:
+        # A different epoch means that an election has taken place.
         kafka.set_state(epoch=8)
         return original_metadata(*args, **kwargs)
 
@@ -508,6 +529,7 @@ def test_restarted_brokers_are_queried_only_for_coordinator_loading(kafka: FakeC
     ],
 )
 def test_adding_replicas_are_not_under_replicated(kafka, adding, expected_partitions):
+    """Broker 3 is out of sync. That is expected only while a reassignment adds its replica."""
     kafka.set_state(topics={"orders": (PARTITION_WITHOUT_3_IN_ISR,)})
     kafka.set_state(reassignments={"orders": {0: (adding, [])}})
     state = connect_registry(kafka).state()
@@ -556,6 +578,7 @@ def test_reassignment_that_ends_during_a_check_is_not_under_replication(kafka: F
     registry.client.replicas = replicas
     registry.client.reassignments = reassignments  # type: ignore[method-assign]
 
+    # Six checks are enough for all four reassignments to finish.
     assert [registry.state().under_replicated for _check in range(6)] == [()] * 6
 
 
@@ -577,6 +600,8 @@ def test_just_finished_reassignment_still_applies_to_the_placement(kafka: FakeCl
 def test_serving_uses_the_listener_for_brokers_and_quorum_for_controllers(
     kafka: FakeCluster,
 ) -> None:
+    """Broker 1 and controller 101 stay healthy. Controller 102 has never caught up with the quorum,
+    and node 9 does not exist."""
     registry = connect_registry(kafka)
     kafka.nodes[2].stop()
     kafka.set_state(3, behaviour="close")
@@ -595,6 +620,7 @@ def test_broker_is_queried_at_its_new_address(kafka: FakeCluster) -> None:
     registry.observe([1])
     assert registry.addresses[1] == ("127.0.0.9", 9093)
 
+    # An address may also be taken over by another cluster, which is reported.
     kafka.set_state(cluster_id="c2")
     assert "belongs to a different cluster: c2" in registry.observe([1])[1].description
 
@@ -633,6 +659,8 @@ RUN_SETTINGS = RunSettings(stop_command="stop", start_command="start")
 def test_before_kafka_4_a_fenced_combined_node_may_be_a_controller_and_is_not_restarted(
     combined_cluster: FakeCluster,
 ) -> None:
+    """Nodes 1 to 3 are brokers and voters, and node 4 is only a broker. Kafka 3.9 omits fenced
+    brokers from its metadata, so node 3 looks like a dedicated controller once it is fenced."""
     combined_cluster.keep_in_zookeeper_mode()  # Kafka 3.9, with all brokers in KRaft mode
     combined_cluster.remove_brokers(3)
     registry = connect_registry(combined_cluster)
@@ -649,6 +677,8 @@ def test_before_kafka_4_a_fenced_combined_node_may_be_a_controller_and_is_not_re
 def test_before_kafka_4_voters_of_unknown_role_are_watched_but_not_restarted(
     combined_cluster: FakeCluster,
 ) -> None:
+    """Nodes 1 to 3 are combined nodes. Before Kafka 4, voters 101 and 102 could be either dedicated
+    controllers or fenced combined nodes."""
     extra_voters = [
         FakeReplica(node_id, log_end=LOG_END, caught_up_ms=NOW_MS) for node_id in (101, 102)
     ]
@@ -671,6 +701,7 @@ def test_before_kafka_4_voters_of_unknown_role_are_watched_but_not_restarted(
 def test_fenced_broker_stays_fenced_if_a_3_9_source_cannot_report_it(kafka: FakeCluster) -> None:
     """During an upgrade to Kafka 4, only some brokers can list fenced brokers."""
     kafka.set_state(fenced=frozenset({1}))
+    # Broker 2 still runs Kafka 3.9. Observing broker 3 makes the registry query broker 2.
     kafka.set_state(2, versions={"DescribeCluster": 1})
     registry = connect_registry(kafka)
     registry.observe([3])
@@ -693,6 +724,8 @@ def connect_during_migration(kafka: FakeCluster, on_zookeeper: Sequence[int]) ->
 def test_membership_comes_from_brokers_until_one_is_in_kraft_mode(
     kafka: FakeCluster,
 ) -> None:
+    """Brokers in ZooKeeper mode cannot describe the quorum, so the controllers are invisible. The
+    cluster's 60 partitions are read from the first two brokers."""
     registry = connect_during_migration(kafka, on_zookeeper=(1, 2, 3))
     assert list(registry.brokers()) == [1, 2, 3]
     assert presence_of(registry, 1, 2, 3) == [PRESENT] * 3
@@ -743,6 +776,7 @@ def test_unresponsive_broker_is_not_assumed_to_be_in_zookeeper_mode(
     registry = make_registry(kafka)
     registry.client.ping = ping_fails_for_broker_3  # type: ignore[method-assign]
     registry.connect()
+    # Only broker 3 can describe the quorum, so it was queried despite its failed ping.
     assert registry.quorum() is not None
 
     # Broker 3 responds again, and is now in ZooKeeper mode too.
@@ -756,10 +790,13 @@ def test_a_cluster_with_a_broker_in_kraft_mode_is_not_on_zookeeper(kafka: FakeCl
     kafka.keep_in_zookeeper_mode(1, 2)  # only broker 3 is in KRaft mode
     # The controller id never changes, which would otherwise indicate ZooKeeper.
     kafka.set_state(next_controller_ids=[])
+    # Connecting to a ZooKeeper cluster would raise. Controller 101 leads the fake quorum.
     assert connect_registry(kafka).controller() == 101
 
 
 def test_down_brokers_are_not_assumed_to_be_in_zookeeper_mode(kafka: FakeCluster) -> None:
+    """Only brokers in KRaft mode can describe the quorum. An error about the quorum therefore shows
+    that the stopped brokers are still treated as KRaft brokers."""
     registry = connect_during_migration(kafka, on_zookeeper=())
     for node_id in 1, 2, 3:
         kafka.nodes[node_id].stop()
@@ -785,6 +822,7 @@ def test_state_is_unknown_if_zookeeper_mode_brokers_disagree_or_lack_a_controlle
     assert "and not by another" in membership.description
 
     kafka.set_state(brokers=original_brokers)
+    # All brokers list broker 3 again, but it drops connections.
     kafka.set_state(3, behaviour="close")
     assert "and is not responding on its listener" in registry.observe([3])[3].description
 
@@ -860,6 +898,7 @@ def test_membership_during_a_migration_follows_the_listener(
     unresponsive_ids: Sequence[int],
     expected_presences: list[Presence],
 ) -> None:
+    """The cluster has brokers 1 to 3. `expected_presences` is for brokers 1 and 2."""
     registry = connect_during_migration(kafka, on_zookeeper)
     for node_id in stopped_ids:
         kafka.nodes[node_id].stop()
@@ -895,6 +934,7 @@ CLICKS = Topic("clicks", (Replicas(assigned=(1, 2, 3), in_sync=(1, 2, 3)),), min
 def test_placement_is_not_read_from_stopping_brokers(kafka: FakeCluster) -> None:
     kafka.set_state(topics={"clicks": (HEALTHY_PARTITION,)}, min_isr={"clicks": 2})
     registry = connect_registry(kafka)
+    # Broker 1 is skipped first because it is stopping, and then because it lags behind the quorum.
     registry.placement(stopping=[1])
     kafka.set_quorum_position(1, log_end=LOG_END - 100, caught_up_ms=NOW_MS - 60_000)
     placement = registry.placement()
@@ -902,6 +942,8 @@ def test_placement_is_not_read_from_stopping_brokers(kafka: FakeCluster) -> None
     assert placement.topics == (CLICKS,)
     assert set(kafka.recipients_of("Metadata")) == {2, 3}
 
+    # Broker 1 is also skipped in ZooKeeper mode. The min ISR is not read, because the stop of one
+    # broker does not depend on it while the topic is fully in sync.
     registry = connect_during_migration(kafka, on_zookeeper=(1, 2, 3))
     placement = registry.placement(stopping=[1])
     assert placement is not None
@@ -924,6 +966,7 @@ def test_restarted_brokers_regain_preferred_leadership(kafka: FakeCluster) -> No
     assert registry.elect_preferred(brokers=[1], timeout=5.0) == (partition_0, partition_2)
     assert elections == [{"t": [0, 2]}]
 
+    # Once broker 1 leads all three partitions, no further election is requested.
     kafka.set_state(topics={"t": (FakePartition(replicas=(1, 2), isr=(1, 2), leader=1),) * 3})
     assert registry.elect_preferred(brokers=[1], timeout=5.0) == ()
     assert len(elections) == 1

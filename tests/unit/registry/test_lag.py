@@ -73,6 +73,7 @@ def test_the_number_of_requests_does_not_grow_with_the_partitions(cluster: FakeC
         Partition("t", number, replicas=(1, 2, 3), isr=(1,), leader=1) for number in range(50)
     ]
 
+    # Each of the 50 partitions has two lagging followers.
     assert len(measure_follower_lag(cluster, *partitions)) == 100
     # The leader gets two requests: one for its start offsets and one for its end offsets.
     assert sorted(cluster.recipients_of("ListOffsets")) == [1, 1, 2, 3]
@@ -81,6 +82,7 @@ def test_the_number_of_requests_does_not_grow_with_the_partitions(cluster: FakeC
 
 @pytest.mark.parametrize("version", [UNSUPPORTED, 1, 4])
 def test_without_log_sizes_the_lag_is_in_records_only(cluster: FakeCluster, version: int) -> None:
+    """The leader's log ends at offset 100, broker 2's at 90, and broker 3's at 40."""
     errors = {"DescribeLogDirs": "CLUSTER_AUTHORIZATION_FAILED"}
     cluster.set_state(errors=errors, versions={"DescribeLogDirs": version})
     assert measure_follower_lag(cluster, LAGGING_PARTITION) == {
@@ -90,6 +92,8 @@ def test_without_log_sizes_the_lag_is_in_records_only(cluster: FakeCluster, vers
 
 
 def test_replicas_that_cannot_be_measured_are_left_out(cluster: FakeCluster) -> None:
+    """Broker 9 does not exist and broker 3 is stopped. That leaves broker 2's replica of t-0, which
+    the fixture puts 10 records (100 bytes) behind its leader."""
     offline = Partition("t", 1, replicas=(1, 2), isr=(1,), leader=None)
     unknown_follower = Partition("t", 2, replicas=(1, 9), isr=(1,), leader=1)
     unknown_leader = Partition("t", 3, replicas=(9, 2), isr=(9,), leader=9)
@@ -100,5 +104,6 @@ def test_replicas_that_cannot_be_measured_are_left_out(cluster: FakeCluster) -> 
     )
     assert lags == {("t-0", 2): Lag(records=10, size=100)}
 
+    # Nothing can be measured if the leader's ListOffsets version is too old.
     cluster.set_state(1, versions={"ListOffsets": 0})
     assert measure_follower_lag(cluster, LAGGING_PARTITION) == {}

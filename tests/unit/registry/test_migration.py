@@ -26,10 +26,11 @@ def harness() -> Iterator[ZooKeeperHarness]:
 def test_migration_gets_a_warning_and_a_migrated_broker_is_not_down(
     harness: ZooKeeperHarness,
 ) -> None:
+    """The fixture creates the /migration znode. Broker 1 leaves ZooKeeper as it
+    switches to KRaft."""
     harness.registry.brokers()
     assert [warning.code for warning in harness.registry.warnings()] == ["migration-in-progress"]
 
-    # Only broker 3 stays in ZooKeeper mode.
     harness.kafka.keep_in_zookeeper_mode(3)
     del harness.ensemble.nodes["/brokers/ids/1"]
     assert harness.registry.observe([1])[1].is_present
@@ -39,6 +40,7 @@ def test_lock_holder_is_read_without_taking_the_lock(harness: ZooKeeperHarness) 
     registry = harness.registry
     holder = {"host": "h", "pid": 1, "since": "s"}
     registry._is_migrating = True
+    # Without access to the brokers, only the ZooKeeper lock is read, even during a migration.
     registry._speaks_kafka = False
     assert registry.lock_holder() == ""
 
@@ -52,6 +54,8 @@ def test_lock_holder_is_read_without_taking_the_lock(harness: ZooKeeperHarness) 
 def test_group_lock_is_also_taken_during_a_migration(
     harness: ZooKeeperHarness,
 ) -> None:
+    """The /migration znode marks a migration. `speaks_kafka` says whether the tool can connect to
+    the brokers, which it must do to join the lock's consumer group."""
     groups = FakeGroups(FastClock())
     harness.brokers.clock = groups.clock  # type: ignore[assignment]
     harness.brokers.client.ask = groups.ask  # type: ignore[method-assign]

@@ -66,6 +66,8 @@ def source(cluster: FakeCluster) -> BrokerOffsets:
 def test_current_and_preferred_leaders_are_read(
     cluster: FakeCluster, source: BrokerOffsets
 ) -> None:
+    """`led_by` makes broker 1 the first replica, and so the preferred leader. -1 means
+    no leader."""
     cluster.set_state(topics={"orders": (led_by(2), led_by(-1)), "clicks": (led_by(1),)})
     orders = [Leader(current=2, preferred=1), Leader(current=None, preferred=1)]
 
@@ -101,6 +103,8 @@ def test_leaders_are_read_from_the_next_broker_after_a_failure(
 
 
 def test_only_the_leader_reports_a_high_watermark(source: BrokerOffsets) -> None:
+    """In the fixture, broker 1 leads orders-0 (100 records) and the empty clicks-0. Broker 2 leads
+    orders-1 (2**40 records)."""
     partitions = [ORDERS_0, ORDERS_1, CLICKS_0, PartitionId("deleted", 0)]
     assert source.high_watermarks(broker_id=1, partitions=partitions, timeout=TIMEOUT_S) == {
         ORDERS_0: 100,
@@ -132,6 +136,8 @@ def test_groups_exclude_the_lock_and_connect_workers(
 
 
 def test_committed_offsets_are_read_for_all_or_selected_partitions(source: BrokerOffsets) -> None:
+    """In the fixture, "billing" has committed 90 for orders-0, 0 for orders-1, and none
+    for clicks."""
     assert source.committed(broker_id=3, group="billing", partitions=None, timeout=TIMEOUT_S) == {
         ORDERS_0: 90,
         ORDERS_1: 0,
@@ -153,6 +159,7 @@ def test_group_without_the_describe_permission_is_denied(
 def test_wrong_coordinator_is_unavailable_but_not_denied(
     source: BrokerOffsets, broker_id: int
 ) -> None:
+    """The cluster has brokers 1 to 3, and broker 3 coordinates "billing"."""
     with pytest.raises(RegistryUnavailable) as raised:
         source.committed(broker_id=broker_id, group="billing", partitions=None, timeout=TIMEOUT_S)
     assert not isinstance(raised.value, RegistryDenied)
@@ -169,12 +176,14 @@ def test_loading_coordinator_raises_instead_of_listing_no_groups(
 def test_reader_follows_moved_leaders_and_drops_deleted_topics(
     cluster: FakeCluster, source: BrokerOffsets
 ) -> None:
+    """In the fixture, orders-0 ends at offset 100 and orders-1 at 2**40."""
     cluster.set_state(consumer_groups={"billing": BILLING_GROUP, "payroll": DENIED_GROUP})
     reader = OffsetReader(source, Clock())
     assert reader.read(focus=[1]).ends.keys() == {ORDERS_0, ORDERS_1, CLICKS_0}
     assert reader.denied_groups == {"payroll"}
 
     cluster.set_state(
+        # Broker 3 takes over orders-0, broker 2 takes over "billing", and "clicks" is deleted.
         topics={"orders": (led_by(3), led_by(2)), OFFSETS_TOPIC: (led_by(2),)},
         consumer_groups={
             "billing": FakeConsumerGroup(coordinator=2, offsets={ORDERS_0: 95, ORDERS_1: 7})

@@ -52,6 +52,7 @@ def test_topics_hidden_by_acls_for_other_users_are_reported(node: FakeKafka) -> 
         suggested_acl_options(node) == f"{operation} --resource-pattern-type prefixed --topic pay-"
     )
 
+    # One command takes only one pattern type, so the literal names are suggested first.
     node.state.acls |= {"__consumer_offsets": LITERAL, "a b": LITERAL}
     assert suggested_acl_options(node) == f"{operation} --topic __consumer_offsets --topic 'a b'"
 
@@ -67,6 +68,7 @@ def test_before_kafka_2_0_the_acls_are_also_read(node: FakeKafka) -> None:
 def test_unreadable_acls_are_an_error_only_if_access_is_open_by_default(
     node: FakeKafka,
 ) -> None:
+    """If access is open by default, only the ACLs show which topics are hidden from the tool."""
     node.state.errors = {"DescribeAcls": "CLUSTER_AUTHORIZATION_FAILED"}
     assert suggested_acl_options(node) == "--operation Describe --cluster"
 
@@ -76,6 +78,7 @@ def test_unreadable_acls_are_an_error_only_if_access_is_open_by_default(
 
 
 def test_denied_topic_suggests_an_acl_for_all_topics(node: FakeKafka) -> None:
+    """The client probes its permissions by requesting a made-up topic, which this node denies."""
     node.state.other_topics = DENIED
     for versions in {}, {"Metadata": 4}, {"DescribeAcls": UNSUPPORTED}:
         node.state.versions = versions

@@ -44,6 +44,7 @@ def kafka() -> Iterator[FakeCluster]:
 
 
 def test_replica_is_in_sync_only_if_all_sources_agree(kafka: FakeCluster) -> None:
+    """Broker 1 reports two healthy partitions of "clicks" and one of "views". Broker 2 differs."""
     kafka.set_state(2, topics={"clicks": (HEALTHY_PARTITION, LAGGING_PARTITION, HEALTHY_PARTITION)})
     clicks, views = read_placement(kafka, sources=2).topics
     assert clicks.partitions == (FULL_ISR, SHRUNK_ISR, FULL_ISR)
@@ -55,8 +56,10 @@ def test_replica_is_in_sync_only_if_all_sources_agree(kafka: FakeCluster) -> Non
 
 
 def test_placement_lists_the_replicas_that_a_reassignment_removes(kafka: FakeCluster) -> None:
+    """Every partition is on brokers 1 to 3. Only the controller, broker 3, lists reassignments."""
     kafka.set_state(leader=3, errors={"ListPartitionReassignments": "NOT_CONTROLLER"})
-    # Each reassignment is (adding, removing). This one began after the replicas were read.
+    # Each reassignment is (adding, removing). This one began after the replicas were read:
+    # broker 9 is not a replica yet, so partition 0 is left unchanged.
     just_started = ([9], [1])
     reassignments = {"clicks": {0: just_started, 1: ([3], [1, 9])}, "gone": {0: ([], [])}}
     kafka.set_state(3, errors={}, reassignments=reassignments)
@@ -66,6 +69,7 @@ def test_placement_lists_the_replicas_that_a_reassignment_removes(kafka: FakeClu
         FULL_ISR,
         Replicas(assigned=(1, 2, 3), in_sync=(1, 2, 3), removing=(1,), adding=(3,)),
     )
+    # The count includes all reassignments, even that of the deleted topic "gone".
     assert placement.reassigned == 3
 
 
@@ -81,6 +85,8 @@ def test_failed_reassignment_request_is_an_error_only_with_kraft(kafka: FakeClus
 
 
 def test_min_isr_is_read_only_for_topics_where_it_matters(kafka: FakeCluster) -> None:
+    """The expected values are for "whole", "behind" and "moves". None means that it was
+    not read."""
     kafka.set_state(
         topics={
             "whole": (HEALTHY_PARTITION,),
@@ -108,6 +114,7 @@ def test_min_isr_is_read_only_for_topics_where_it_matters(kafka: FakeCluster) ->
 
 
 def test_loading_coordinator_that_took_over_groups_is_reported(kafka: FakeCluster) -> None:
+    """Brokers 1 and 3 lead __consumer_offsets, so either may have taken over broker 2's groups."""
     partitions = [
         FakePartition(replicas=(1, 2, 3), isr=(1, 2, 3), leader=leader) for leader in (1, 3)
     ]
@@ -127,6 +134,7 @@ def test_broker_level_min_isr_is_the_highest_of_all_brokers(kafka: FakeCluster) 
     brokers = BrokersWithFixedSources(kafka)
     started_at = brokers.clock.now()
 
+    # "clicks" inherits its value, so broker 3's higher one applies. "views" sets its own.
     assert [topic.min_in_sync for topic in brokers.placement().topics] == [2, 1]
     # A stop waits for this read, so the unreachable broker must not use up the 5 s timeout.
     assert brokers.clock.now() - started_at <= 2
@@ -146,7 +154,9 @@ def test_min_isr_is_sampled_in_a_large_cluster_restarted_brokers_first() -> None
         brokers.state()
         placement = brokers.placement(stopping=[2])
         queried_ids = kafka.recipients_of("DescribeConfigs")
+        # Only broker 70 has the value 2, so the sample must have included it.
         assert placement.topics[0].min_in_sync == 2
+        # The sample is small, skips the stopping broker, and is spread over the whole cluster.
         assert len(queried_ids) < 20
         assert 2 not in queried_ids
         assert max(queried_ids) > 80
@@ -154,6 +164,7 @@ def test_min_isr_is_sampled_in_a_large_cluster_restarted_brokers_first() -> None
 
 def test_requests_use_the_callers_timeout(kafka: FakeCluster) -> None:
     kafka.set_state(delay_s=0.1)
+    # Each request for the placement gets at least 0.2 s, however little time remains.
     with pytest.raises(RegistryUnavailable, match="within 0.2 s"):
         BrokersWithFixedSources(kafka).placement(timeout=0.1)
 
@@ -174,6 +185,8 @@ def test_requests_use_the_callers_timeout(kafka: FakeCluster) -> None:
 def test_down_or_stopping_brokers_are_queried_only_as_a_last_resort(
     kafka, fenced_ids, stopping_ids, expected_ids
 ):
+    """`others` picks which of brokers 1 to 3 to query. It appends the stopping brokers if fewer
+    than half of the unfenced brokers would remain."""
     brokers = BrokersWithFixedSources(kafka)
     brokers.fenced = frozenset(fenced_ids)
     assert brokers.others(stopping_ids) == expected_ids
@@ -192,6 +205,7 @@ def test_request_to_all_brokers_fails_if_one_times_out(kafka: FakeCluster) -> No
 def test_placement_without_acls_is_read_and_lists_what_is_unknown(
     kafka: FakeCluster,
 ) -> None:
+    """The fixture has two healthy partitions of "clicks" and one of "views"."""
     error = "CLUSTER_AUTHORIZATION_FAILED"
     kafka.set_state(errors={"ListPartitionReassignments": error})
     kafka.set_state(min_isr=dict.fromkeys(("clicks", "views"), "TOPIC_AUTHORIZATION_FAILED"))
@@ -203,6 +217,7 @@ def test_placement_without_acls_is_read_and_lists_what_is_unknown(
     assert "DescribeConfigs" in min_isr_reason
     assert "--operation Describe --cluster" in reassignment_reason
 
+    # An error in the metadata itself (here, error code 9) does make the read fail.
     kafka.set_state(topic_errors={"t": "9"})
     with pytest.raises(RegistryUnavailable, match="placement is unknown: topic t: Kafka"):
         read_placement(kafka)

@@ -58,6 +58,7 @@ def test_pooled_connection_is_returned_once_for_its_address_unless_expired() -> 
     assert pool.take(ADDRESS) == new_connection
     assert old_connection.is_closed is False
 
+    # The old connection has now been idle for MAX_IDLE_S, and expires.
     clock.sleep(1)
     assert pool.take(ADDRESS) is None
     assert old_connection.is_closed is True
@@ -81,6 +82,7 @@ def test_pool_closes_the_oldest_connection_when_full_and_all_when_closed() -> No
 
 
 def test_requests_share_a_connection_but_a_ping_opens_its_own(node: FakeKafka) -> None:
+    """Each call of `loading` sends one ListGroups request."""
     client = KafkaClient(SASL_ACCESS, Clock())
     client.loading(node.address, TIMEOUT_S)
     client.ping(node.address, TIMEOUT_S)
@@ -109,6 +111,7 @@ def test_a_tls_connection_is_reused(tmp_path: Path) -> None:
         client.loading(node.address, TIMEOUT_S)
         client.loading(node.address, TIMEOUT_S)
 
+    # Every connection begins with ApiVersions, so both ListGroups requests used the same one.
     assert node.state.requests == ["ApiVersions", "ListGroups", "ListGroups"]
 
 
@@ -125,6 +128,7 @@ def test_reused_connection_gets_a_new_deadline_and_is_dropped_after_a_timeout(
     node.state.behaviour = ""
     node.state.requests = []
     client.loading(node.address, TIMEOUT_S)
+    # The new handshake shows that the timeout discarded both pooled connections.
     assert node.state.requests == [*HANDSHAKE, "ListGroups"]
 
 
@@ -136,6 +140,7 @@ def test_api_versions_are_read_again_after_a_broker_restart(
     node.state.versions = {"DescribeCluster": 1}
     assert client.cluster(node.address, TIMEOUT_S).fenced is None
 
+    # The broker is upgraded to a version that can list them.
     node.stop()
     node.state.versions = {}
     node.start()
@@ -158,6 +163,7 @@ class ExpiringSaslSession(Session):
 
 
 def test_an_expired_sasl_session_is_replaced_within_the_request(node: FakeKafka) -> None:
+    """The node expires each session after one request, so every call has to authenticate again."""
     node.session = ExpiringSaslSession
     client = KafkaClient(SASL_ACCESS, Clock())
     for _ in range(3):
@@ -181,6 +187,7 @@ def test_a_connection_is_replaced_only_once_and_then_fails_like_a_new_one(node: 
     node.state.behaviour = "close"
     with pytest.raises(KafkaUnavailable) as reused_failure:
         client.loading(node.address, TIMEOUT_S)
+    # There was the original connection and one replacement, which got only the remaining time.
     assert len(timeouts) == 2
     assert timeouts[1] < TIMEOUT_S
 

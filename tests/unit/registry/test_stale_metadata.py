@@ -56,6 +56,7 @@ def test_just_finished_reassignment_is_not_under_replication(harness: StaleMetad
     for node in harness.nodes.values():
         # Another partition is still being reassigned.
         node.state.reassignments = {"clicks": {7: ([3], [])}}
+    # The check waits briefly. During that wait, the harness removes broker 3 from the replicas.
     assert harness.brokers.state().under_replicated == ()
 
     # The partition is reported if it is still under-replicated after a short wait.
@@ -67,6 +68,8 @@ def test_just_finished_reassignment_is_not_under_replication(harness: StaleMetad
 def test_lagging_replica_without_a_reassignment_is_reported_at_once(
     harness: StaleMetadataHarness,
 ) -> None:
+    """The harness heals the partition during a wait, so the report shows that the check
+    did not wait."""
     harness.set_topics({"clicks": (FakePartition(replicas=(1, 2), isr=(1,), leader=1),)})
     assert harness.under_replicated_names() == ["clicks-0"]
 
@@ -89,6 +92,8 @@ def test_just_started_reassignment_removes_no_replica_yet(harness: StaleMetadata
 def test_loading_coordinator_that_took_over_groups_is_reported(
     harness: StaleMetadataHarness,
 ) -> None:
+    """Broker 3 coordinates all groups, so it may have taken them over from the
+    restarted broker 1."""
     harness.nodes[3].state.errors = {"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"}
     assert harness.brokers.state(restarted=[1]).loading == (3,)
     # Before the first restart, no broker has taken over any groups.

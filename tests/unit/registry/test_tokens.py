@@ -54,7 +54,7 @@ def http_response(status: int, header: str = "Server: fake", **content: object) 
     return f"HTTP/1.0 {status} X\r\n{header}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
 
 
-def token_response(token: str = "t1", expires_in: int | None = 100) -> bytes:
+def token_response(token: str, expires_in: int | None = 100) -> bytes:
     return http_response(200, access_token=token, expires_in=expires_in)
 
 
@@ -124,7 +124,7 @@ def client(tmp_path: Path) -> OAuthClient:
 def test_a_scope_is_sent_only_if_set(
     client: OAuthClient, jaas_option: str, property_line: str, expected_scope: bytes
 ) -> None:
-    with token_endpoint(token_response()) as endpoint:
+    with token_endpoint(token_response("t1")) as endpoint:
         client.configure(endpoint.url, f"{CREDENTIALS} {jaas_option}", property_line).token()
     assert endpoint.requests[0].endswith(b"\r\ngrant_type=client_credentials" + expected_scope)
 
@@ -136,23 +136,25 @@ def test_a_scope_is_sent_only_if_set(
 def test_credentials_in_properties_take_precedence(
     client: OAuthClient, options: str, urlencode: str, expected_credentials: str
 ) -> None:
+    """`options` are the JAAS options, which have either no credentials or different ones."""
     lines = (
         "sasl.oauthbearer.client.credentials.client.id=a b",
         "sasl.oauthbearer.client.credentials.client.secret=+\\u00e9",
         f"sasl.oauthbearer.header.urlencode={urlencode}",
     )
-    with token_endpoint(token_response()) as endpoint:
+    with token_endpoint(token_response("t1")) as endpoint:
         client.configure(endpoint.url, options, *lines).token()
     assert b"Basic %b\r\n" % base64.b64encode(expected_credentials.encode()) in endpoint.requests[0]
 
 
 def test_extensions_are_sent_with_the_token(client: OAuthClient) -> None:
-    with token_endpoint(token_response()) as endpoint:
+    with token_endpoint(token_response("t1")) as endpoint:
         client.configure(endpoint.url, f"{CREDENTIALS} extension_team=x")
         assert client.first_sasl_message() == "n,,\x01auth=Bearer t1\x01team=x\x01\x01"
 
 
 def test_a_token_is_renewed_shortly_before_it_expires(client: OAuthClient) -> None:
+    """A token is renewed after 80% of its lifetime."""
     responses = (
         token_response("t1", expires_in=None),
         token_response("t2", expires_in=100),
@@ -168,6 +170,8 @@ def test_a_token_is_renewed_shortly_before_it_expires(client: OAuthClient) -> No
 
 
 def test_a_failed_renewal_keeps_the_token_until_it_expires(client: OAuthClient) -> None:
+    """Renewal is due at 80 s. A failure is cached for 8 s, so the endpoint gets requests only at 0,
+    80, 99 and 110 s."""
     responses = (
         token_response("t1", expires_in=100),
         http_response(429),
@@ -182,7 +186,7 @@ def test_a_failed_renewal_keeps_the_token_until_it_expires(client: OAuthClient) 
 
 
 def test_server_error_is_retried_and_the_failure_is_then_cached(client: OAuthClient) -> None:
-    with token_endpoint(http_response(503), token_response()) as endpoint:
+    with token_endpoint(http_response(503), token_response("t1")) as endpoint:
         assert client.configure(endpoint.url).token() == "t1"
 
     with token_endpoint(http_response(503)) as endpoint:
@@ -276,6 +280,7 @@ def health_checker(client: OAuthClient) -> Iterator[Checker]:
 
 @pytest.mark.parametrize("status", [400, 401, 403])
 def test_rejected_credentials_end_the_wait_for_health(client: OAuthClient, status: int) -> None:
+    """A check that raises ends the wait, whereas one that returns reasons would be repeated."""
     with (
         token_endpoint(http_response(status, error="invalid_client")) as endpoint,
         health_checker(client.configure(endpoint.url)) as checker,
@@ -291,6 +296,7 @@ def test_rejected_credentials_end_the_wait_for_health(client: OAuthClient, statu
 def test_unavailable_token_endpoint_is_a_transient_failure(
     client: OAuthClient, status: int
 ) -> None:
+    """The check returns a reason instead of raising, so a wait for health would continue."""
     with (
         token_endpoint(http_response(status)) as endpoint,
         health_checker(client.configure(endpoint.url)) as checker,
@@ -309,6 +315,7 @@ def test_kafka_is_not_blamed_for_an_unavailable_endpoint(client: OAuthClient) ->
 
 
 def test_a_rejected_renewal_keeps_the_token_and_is_tried_again(client: OAuthClient) -> None:
+    """The renewals at 80 s and 100 s are rejected. Token t1 expires at 100 s."""
     responses = (
         token_response("t1", expires_in=100),
         http_response(401),
@@ -340,6 +347,8 @@ def test_a_token_file_is_read_for_each_login(
         file.write_text(f"{token}\n")
         assert client.token() == token
 
+    # An empty or oversized file is an error. The second read is at 60 s, when the first failure is
+    # no longer cached.
     file.write_text("\n")
     assert client.failure_message().endswith("the file is empty")
 
@@ -356,13 +365,19 @@ def test_the_endpoint_is_verified_with_the_jaas_trust_store(
     ca = CertificateAuthority(tmp_path)
     other_ca = CertificateAuthority(tmp_path, "other")
     options_with_ca = f'{CREDENTIALS} ssl.truststore.location="{ca.file}"'
-    with token_endpoint(token_response(), certificate=ca.issue("server", "127.0.0.1")) as endpoint:
+    with token_endpoint(
+        token_response("t1"), certificate=ca.issue("server", "127.0.0.1")
+    ) as endpoint:
         assert client.configure(endpoint.url, options_with_ca).token() == "t1"
+        # Neither the default trust store nor another CA can verify the endpoint.
         for options in CREDENTIALS, f'{CREDENTIALS} ssl.truststore.location="{other_ca.file}"':
             client.configure(endpoint.url, options)
             assert "Check ssl.truststore" in client.failure_message()
 
-    with token_endpoint(token_response(), certificate=ca.issue("server", "127.0.0.9")) as endpoint:
+    # The endpoint is at 127.0.0.1, but this certificate is for another address.
+    with token_endpoint(
+        token_response("t1"), certificate=ca.issue("server", "127.0.0.9")
+    ) as endpoint:
         assert "mismatch" in client.configure(endpoint.url, options_with_ca).failure_message()
         options_without_name_check = f'{options_with_ca} ssl.endpoint.identification.algorithm=""'
         assert client.configure(endpoint.url, options_without_name_check).token() == "t1"
@@ -373,10 +388,10 @@ def test_a_redirect_is_followed_unless_it_drops_tls(client: OAuthClient, tmp_pat
     certificate = ca.issue("server", "127.0.0.1")
     options_with_ca = f'{CREDENTIALS} ssl.truststore.location="{ca.file}"'
     redirect = http_response(307, "Location: /new")
-    with token_endpoint(redirect, token_response(), certificate=certificate) as endpoint:
+    with token_endpoint(redirect, token_response("t1"), certificate=certificate) as endpoint:
         assert client.configure(endpoint.url, options_with_ca).token() == "t1"
 
-    with token_endpoint(token_response()) as http_endpoint:
+    with token_endpoint(token_response("t1")) as http_endpoint:
         downgrade = http_response(307, f"Location: {http_endpoint.url}")
         with token_endpoint(redirect, downgrade, certificate=certificate) as endpoint:
             client.configure(endpoint.url, options_with_ca)
@@ -391,6 +406,7 @@ def test_unsupported_login_handler_is_reported_by_name(client: OAuthClient) -> N
         client.configure("", f'username="a" password="{SECRET}"', CONFLUENT_HANDLER)
     assert raised.value.code == "command-config-unsupported"
 
+    # Apache's own handler is supported, so the error is about the empty URL instead.
     apache_handler = (
         "sasl.login.callback.handler.class=org.apache.kafka.OAuthBearerLoginCallbackHandler"
     )
@@ -399,7 +415,7 @@ def test_unsupported_login_handler_is_reported_by_name(client: OAuthClient) -> N
 
 
 def test_the_login_handler_does_not_matter_with_client_credentials(client: OAuthClient) -> None:
-    with token_endpoint(token_response()) as endpoint:
+    with token_endpoint(token_response("t1")) as endpoint:
         assert client.configure(endpoint.url, CREDENTIALS, CONFLUENT_HANDLER).token() == "t1"
 
 

@@ -97,10 +97,13 @@ def test_lock_holder_description_is_bounded() -> None:
 
     assert description.startswith("me on xxx")
     assert len(description) < 500
+    # JSON that is nested too deeply to parse gets a generic description.
     assert describe_holder(b"[" * 100_000, where="x") == "x does not identify itself"
 
 
 def test_brokers_that_hide_topics_or_are_unreachable_get_a_warning() -> None:
+    """`_try_kafka` is the startup check of the brokers' listeners. `known` is the
+    number of brokers."""
     harness = ZooKeeperHarness()
     with harness.kafka:
         harness.kafka.set_state(topic_errors={"x": "TOPIC_AUTHORIZATION_FAILED"})
@@ -130,6 +133,7 @@ def test_chosen_listener_is_common_to_all_brokers_and_responds() -> None:
                 "listener_security_protocol_map": dict.fromkeys(ports, "PLAINTEXT"),
             }
             harness.ensemble.nodes[f"/brokers/ids/{broker_id}"] = json.dumps(registration).encode()
+        # One unresponsive broker must not prevent the choice of CLIENT.
         harness.silence(2)
         members = harness.registry.observe([1, 2, 3])
         assert all(member.is_present for member in members.values())
@@ -167,6 +171,7 @@ def test_a_lock_that_was_lost_is_taken_again_unless_another_run_has_it() -> None
         lock.write_marker(marker)
         assert lock.read_marker() == marker
 
+    # The lock's znode is deleted, and then another run takes the lock.
     world.ensemble.delete(lock._path)
     with pytest.raises(EndedEarly, match="the lock .* was deleted"):
         lock.show([Broker(1, "n1")])
@@ -231,6 +236,8 @@ def test_lock_conflict_is_described_whenever_the_holder_exits() -> None:
         except LockHeld as error:
             message_parts = re.split("[:,.] ", str(error))
             holder_descriptions.add(message_parts[1])
+    # The simulated holder omits its pid and start time. The second description applies if the
+    # holder exits before its znode is read.
     assert holder_descriptions == {f"{LOCK} does not identify itself", "a run that has just exited"}
 
 
@@ -268,6 +275,8 @@ def test_lock_conflict_is_described_whenever_the_holder_exits() -> None:
 def test_missing_permission_to_create_the_lock_is_reported(
     create_results: list[object], is_migrating: bool, expected_message: str
 ) -> None:
+    """`create_results` has ZooKeeper's result for each znode on the lock's path, from the top down.
+    None means success."""
     connection = SimulatedConnection(make_zookeeper_world())
     async_result = SimpleNamespace(get=lambda timeout: create_results)
     transaction = SimpleNamespace(create=lambda _path: None, commit_async=lambda: async_result)
@@ -350,6 +359,8 @@ class SlowConnection(SimulatedConnection):
 def test_the_first_connection_is_waited_for_unless_every_server_refuses(
     reasons: dict[str, str], expected_wait_s: float, expected_message: str
 ) -> None:
+    """`reasons` has the latest errors of servers a and b. The connection timeout is 10 s, but the
+    wait ends after 0.3 s if both servers refuse."""
     world = make_zookeeper_world()
     started_at = world.clock.now()
 
@@ -363,10 +374,13 @@ def test_the_first_connection_is_waited_for_unless_every_server_refuses(
 
 def test_refusal_leaves_time_to_try_the_servers_next_address() -> None:
     """A host name may resolve first to an IPv6 address on which ZooKeeper does not listen."""
+    # This does not raise, because the connection succeeds within the 0.3 s allowed after refusals.
     SlowConnection(make_zookeeper_world(), {"a": REFUSED, "b": REFUSED}, takes_s=0.2).connect()
 
 
 def test_one_thread_reconnects_and_the_others_keep_their_timeout() -> None:
+    """Reconnecting takes 5 s. A second request arrives after 1 s, and waits only for
+    its own 2 s."""
     world = make_zookeeper_world()
     server_errors = {}
     connection = SlowConnection(world, server_errors, takes_s=5)
@@ -419,6 +433,8 @@ def test_unreachable_servers_are_reported_before_the_timeout(hosts, expected_rea
 
 
 def test_server_names_are_resolved_remotely_over_ssh() -> None:
+    """`connect` stands in for the SSH tunnel. A local lookup of the host name would fail."""
+
     def connect(address: tuple[str, int], _timeout: float) -> socket.socket:
         assert address == (UNRESOLVABLE_HOST, 2181)
         return socket.create_connection(listener.getsockname())

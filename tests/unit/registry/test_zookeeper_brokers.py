@@ -29,6 +29,7 @@ def harness() -> Iterator[ZooKeeperHarness]:
 def test_partitions_come_from_brokers_and_the_controller_from_zookeeper(
     harness: ZooKeeperHarness,
 ) -> None:
+    """The cluster has 60 partitions, which are read from the first two brokers that respond."""
     state = harness.state()
     assert state.sources == (1, 2)
     assert state.has_controller
@@ -47,8 +48,10 @@ def test_partitions_come_from_brokers_and_the_controller_from_zookeeper(
     register_brokers(harness, 4)
     harness.ensemble.nodes["/controller"] = b'{"brokerid": 4}'
     assert harness.state().leader == 4
+    # `register_brokers` uses this address for a broker that has no fake node.
     assert harness.brokers.addresses[4] == ("127.0.0.1", 1)
 
+    # The /controller znode disappears.
     harness.ensemble.nodes = {}
     assert not harness.state().has_controller
 
@@ -65,6 +68,7 @@ def test_restarted_broker_is_queried_at_its_new_address(
     members = harness.registry.observe([1, 2])
 
     # The identity is the czxid of the registration, which is always 7 in the fake.
+    # Broker 2 is not registered, so it has no identity.
     assert [member.identity for member in members.values()] == [7, None]
     assert harness.brokers.addresses[1] == ("127.0.0.9", 9093)
     assert harness.registry.brokers() == {1: Broker(1, "127.0.0.9", rack="a", port=9093)}
@@ -75,19 +79,23 @@ def test_kraft_controllers_must_respond_once_kraft_leads(harness: ZooKeeperHarne
     assert harness.state().is_led_by_kraft
     assert not harness.state().unknown
 
+    # A kraftControllerEpoch of -1 means that a ZooKeeper-mode broker is the controller.
     for epoch in -1, 0:
         controller = {"brokerid": 2, "kraftControllerEpoch": epoch}
         harness.ensemble.nodes["/controller"] = json.dumps(controller).encode()
         assert harness.state().is_led_by_kraft is (epoch >= 0)
 
     harness.led_by_kraft()
+    # A new run is refused, with the brokers' addresses to use instead of ZooKeeper.
     servers = r"`--bootstrap-server 127.0.0.1:\d+,127.0.0.2:\d+,127.0.0.3:\d+`"
     with pytest.raises(Refused, match=f"the KRaft controllers already manage .*{servers}"):
         harness.registry.brokers()
 
+    # Brokers forward this request to the active controller, so it tests that controller.
     harness.kafka.set_state(errors={"ListPartitionReassignments": "REQUEST_TIMED_OUT"})
     assert harness.state().unknown.startswith("the active controller is not responding: ")
 
+    # Without known addresses, the advice has a placeholder.
     harness.brokers.addresses.clear()
     with pytest.raises(Refused, match="`--bootstrap-server HOST:PORT`"):
         harness.registry.brokers()
@@ -104,8 +112,10 @@ def test_kraft_controller_request_uses_the_timeout_of_the_check(harness: ZooKeep
 
 
 def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(harness: ZooKeeperHarness) -> None:
+    """With `node=None`, a broker has no registration in ZooKeeper. Only broker 1 responds in KRaft
+    mode, and broker 9 does not exist."""
     harness.registry._is_migrating = True
-    # Only broker 3 stays in ZooKeeper mode.
+    # Brokers 1 and 2 switch to KRaft mode.
     harness.kafka.keep_in_zookeeper_mode(3)
     harness.silence(2)
     is_present = {
@@ -135,6 +145,8 @@ def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(harness: ZooKeeperHa
 def test_unusable_listeners_get_a_warning_about_the_lost_checks(
     harness: ZooKeeperHarness, silent_ids: tuple[int, ...], broker_count: int, expected_message: str
 ) -> None:
+    """`_try_kafka` is the startup check of the listeners. The harness has addresses for
+    3 brokers."""
     harness.silence(*silent_ids)
     (warning,) = harness.registry._try_kafka(broker_count)
     assert warning.code == "kafka-protocol-unavailable"
@@ -266,6 +278,7 @@ def test_briefly_unresponsive_brokers_are_retried_at_startup(
     harness.silence(1, 2, 3)
     # After 1.5 s, silence() is called without ids, which makes all brokers respond again.
     harness.brokers.clock.call_later(1.5, harness.silence)
+    # The startup check tries three times, 1 s apart, and returns no warnings.
     assert harness.registry._try_kafka(known=3) == []
 
 
@@ -275,10 +288,13 @@ def test_out_of_sync_broker_need_not_respond(harness: ZooKeeperHarness) -> None:
     harness.kafka.set_state(topics={"orders": (lagging_partition,)})
     harness.silence(2)
 
+    # The startup check of the three brokers returns no warnings.
     assert harness.registry._try_kafka(known=3) == []
 
 
 def test_broker_that_lost_its_listener_is_reported(harness: ZooKeeperHarness) -> None:
+    """The tool uses PLAINTEXT. Broker 1 is restarted with only an SSL listener, and
+    then reverted."""
     for protocol, is_lost in (("PLAINTEXT", False), ("SSL", True), ("PLAINTEXT", False)):
         endpoints = {"host": "127.0.0.9", "endpoints": [f"{protocol}://127.0.0.9:9092"]}
         registration = {**endpoints, "listener_security_protocol_map": {protocol: protocol}}
@@ -298,6 +314,8 @@ def test_broker_that_lost_its_listener_is_reported(harness: ZooKeeperHarness) ->
 def test_isr_comes_from_zookeeper_if_broker_metadata_may_be_stale(
     harness: ZooKeeperHarness, registration_version: int, expected_isr: tuple[int, ...]
 ) -> None:
+    """The brokers report full ISRs, but ZooKeeper shows that broker 3 has left the ISR of t-0. The
+    topic "deleted" has no znodes, so it keeps the ISR that the brokers report."""
     register_brokers(harness, 1, 2, 3, version=registration_version)
     harness.registry.brokers()
     healthy_partition = FakePartition(replicas=(1, 2, 3), isr=(1, 2, 3), leader=1)
@@ -324,6 +342,9 @@ def test_isr_comes_from_zookeeper_if_broker_metadata_may_be_stale(
 def test_isr_read_from_zookeeper_stops_at_the_timeout(
     harness: ZooKeeperHarness,
 ) -> None:
+    """Registration version 4 (before Kafka 2.7) makes the tool read the ISRs from ZooKeeper. At 1 s
+    each, the cluster's 60 partitions would take a minute."""
+
     def slow_read(*_args: object) -> tuple[bytes, None]:
         harness.brokers.clock.sleep(1.0)
         return b'{"isr": [1, 2, 3]}', None
@@ -343,6 +364,7 @@ def test_broker_started_after_the_run_began_makes_the_state_unknown(
 ) -> None:
     """The run does not read the new broker's metrics, so it could miss under-replicated
     partitions."""
+    # No listener responds, so the run relies on metrics and normally has no cluster state.
     harness.silence(1, 2, 3)
     register_brokers(harness, 1, 2, 3)
     harness.registry.brokers()

@@ -37,6 +37,8 @@ def placement_of(replicas: Replicas, min_in_sync: int | None = 2) -> Placement:
 def test_a_partition_without_a_spare_replica_tolerates_no_restart(
     replication_factor, min_isr, has_no_spare
 ):
+    """A min ISR of None is unknown. In that case, only a single replica is treated as
+    having no spare."""
     assert never_tolerates(replication_factor, min_isr) is has_no_spare
 
 
@@ -158,6 +160,8 @@ def test_all_new_replicas_of_a_reassignment_are_not_stopped_together() -> None:
 
 
 def test_margin_blocks_a_stop_that_min_isr_allows() -> None:
+    """The stop leaves one replica in sync. A margin of 1 (--isr-margin) requires min
+    ISR plus one."""
     placement = placement_of(Replicas(assigned=THREE_BROKERS, in_sync=(1, 2)), min_in_sync=1)
     assert not blocking_partitions(batch=[1], placement=placement)
     assert blocking_partitions(batch=[1], placement=placement, margin=1)

@@ -67,6 +67,7 @@ def verdict_codes(tls: NodeTls) -> Codes:
 def test_validity_period_decides_the_problems_and_warnings(
     ca: CertificateAuthority, days_from_now: int, expected_codes: Codes
 ) -> None:
+    """The certificate was issued 3 days ago. The warning begins 30 days before it expires."""
     tls = replace(
         node_with_certificate(issue_chain(ca, days=100)), now=time.time() + days_from_now * DAY_S
     )
@@ -84,6 +85,7 @@ def test_a_short_lived_certificate_is_at_risk_only_in_its_last_third(
 
 
 def test_a_fresh_short_lived_certificate_does_not_hide_an_expiring_ca(tmp_path: Path) -> None:
+    """On day 80, the broker's certificate is new, but its CA has only 20 days left."""
     issuer = CertificateAuthority(tmp_path, days=100)
     now = time.time() + 80 * DAY_S
     fresh_chain = chain_of(issuer.issue("broker", days=10, issued_in_days=80))
@@ -100,11 +102,16 @@ def test_an_expired_certificate_is_only_a_warning_if_the_harm_is_not_certain(
     expired_chain = issue_chain(ca, days=-1)
 
     for tls in (
+        # The node already serves the certificate, so a restart changes nothing.
         node_with_certificate(expired_chain, served=expired_chain),
+        # The node uses the certificate only as a client.
         node_with_certificate(expired_chain, is_server=False),
+        # A task may replace the key store before the start.
         replace(node_with_certificate(expired_chain), may_change=True),
     ):
         assert verdict_codes(tls) == Codes(warnings=[INVALID])
+    # The harm is certain if the restart replaces a valid certificate, or if other nodes must accept
+    # the expired one (`is_internal`).
     assert verdict_codes(node_with_certificate(expired_chain, served=issue_chain(ca))) == Codes(
         problems=[INVALID]
     )
@@ -117,6 +124,9 @@ def test_an_expired_certificate_is_only_a_warning_if_the_harm_is_not_certain(
 def test_an_expired_certificate_between_nodes_must_be_in_every_trust_store(
     ca: CertificateAuthority, is_pinned_by_peer: bool
 ) -> None:
+    """Java accepts an expired certificate that is pinned, that is, listed in the trust
+    store itself."""
+
     def node_that_pins(chain: Chain, pinned: Chain) -> NodeTls:
         store = Store("the trust store", certificates=(*chain_of(ca.file), *pinned))
         return node_with_certificate(chain, served=chain, trust_store=store, is_internal=True)
@@ -152,6 +162,7 @@ def test_certificates_that_can_no_longer_be_read_are_reported(ca: CertificateAut
     for after in (
         NodeTls(unchecked="timed out"),
         unreadable_node,
+        # The stored certificate has expired, and the served one could not be read.
         node_with_certificate(expired_chain),
     ):
         assert find_newly_unchecked(valid_node, after)
@@ -192,6 +203,8 @@ def test_a_certificate_that_cannot_be_parsed_is_unchecked() -> None:
 def test_certificate_that_does_not_cover_the_advertised_host_is_a_warning(
     ca: CertificateAuthority, name: str, addresses: tuple[str, ...], host: str, is_covered: bool
 ) -> None:
+    """`name` is the certificate's host name. An IP address is covered only if it is in
+    `addresses`."""
     tls = node_with_certificate(
         issue_chain(ca, days=100, name=name, addresses=addresses), advertised_host=host
     )
@@ -210,6 +223,8 @@ def test_certificate_that_does_not_cover_the_advertised_host_is_a_warning(
 def test_store_overridden_by_a_dynamic_setting_is_unchecked(
     ca: CertificateAuthority, dynamic_settings: dict[str, str | None], is_checked: bool
 ) -> None:
+    """Listener A has an expired certificate in /keys, which is a problem only if that
+    store is checked."""
     tls = node_with_certificate(issue_chain(ca, days=-1))
     verdict = judge_node(without_overridden(tls, dynamic_settings))
 
@@ -244,6 +259,8 @@ def distrusted_node_ids(*nodes: NodeTls) -> list[int]:
 
 
 def test_a_ca_is_rotated_in_two_rolls(ca: CertificateAuthority, tmp_path: Path) -> None:
+    """The first roll adds the new CA to the trust stores, and the second replaces the certificates.
+    `distrusted_node_ids` numbers its nodes from 1, and returns those that a peer would reject."""
     new_ca = CertificateAuthority(tmp_path, "new", days=900)
     old_chain = issue_chain(ca)
     new_chain = issue_chain(new_ca)
@@ -265,6 +282,9 @@ def test_a_ca_is_rotated_in_two_rolls(ca: CertificateAuthority, tmp_path: Path) 
 def test_listeners_with_the_same_distrust_share_a_warning(
     ca: CertificateAuthority, tmp_path: Path
 ) -> None:
+    """Both listeners of node 1, A and B, have a certificate from a CA that node 2 does
+    not trust."""
+
     def with_two_listeners(chain: Chain) -> NodeTls:
         (listener,) = internal_node(chain, trusts=[ca]).listeners
         return NodeTls((listener, replace(listener, name="B")))
@@ -281,6 +301,8 @@ def test_listeners_with_the_same_distrust_share_a_warning(
 def test_a_new_ca_with_the_old_name_is_not_trusted(
     ca: CertificateAuthority, tmp_path: Path
 ) -> None:
+    """Both CAs have the default name. Only the first node (id 1) has a certificate from
+    the new CA."""
     (tmp_path / "new").mkdir()
     ca_with_same_name = CertificateAuthority(tmp_path / "new")
     assert distrusted_node_ids(
@@ -293,9 +315,11 @@ def test_only_certificates_that_a_peer_verifies_must_be_trusted(
     ca: CertificateAuthority, tmp_path: Path
 ) -> None:
     foreign_chain = issue_chain(CertificateAuthority(tmp_path, "other"))
+    # Nodes do not connect to each other's client-facing listeners.
     client_facing_node = internal_node(foreign_chain, trusts=[ca], is_internal=False)
     assert distrusted_node_ids(client_facing_node, client_facing_node) == []
 
+    # This broker (node 1) connects as a client, so it is verified only if its peer requires that.
     broker = internal_node(foreign_chain, trusts=[ca], is_server=False)
     assert distrusted_node_ids(broker, internal_node(issue_chain(ca), trusts=[ca])) == []
     assert distrusted_node_ids(
@@ -306,6 +330,7 @@ def test_only_certificates_that_a_peer_verifies_must_be_trusted(
 def test_expiry_is_urgent_but_a_wrong_name_is_not(ca: CertificateAuthority) -> None:
     """Clients may not verify host names, and an urgent warning makes cron send mail on every
     roll."""
+    # The certificate is for the host "broker", and has 10 of its 100 days left.
     tls = replace(
         node_with_certificate(issue_chain(ca), advertised_host="other"),
         now=time.time() + 90 * DAY_S,
@@ -347,6 +372,8 @@ def test_failed_listener_is_refused_unless_a_dynamic_store_may_replace_its_own(
 
 
 def test_expired_inter_broker_certificate_keeps_its_own_code(ca: CertificateAuthority) -> None:
+    """Kafka's rejection alone would be "configuration-broken", but the expiry is the better
+    explanation."""
     tls = node_with_certificate(
         issue_chain(ca, days=-1), is_internal=True, rejection="PKIX path validation failed"
     )
@@ -357,6 +384,7 @@ def test_expired_inter_broker_certificate_keeps_its_own_code(ca: CertificateAuth
 def test_controller_certificate_needs_the_client_auth_usage(
     ca: CertificateAuthority, is_required: bool
 ) -> None:
+    """Controllers connect to each other, so each also presents its certificate as a client."""
     chain = chain_of(ca.issue("controller", usage=ExtendedKeyUsageOID.SERVER_AUTH))
     tls = node_with_certificate(chain, is_internal=True, requires_client_certificate=is_required)
     assert verdict_codes(tls) == Codes(warnings=[AT_RISK] if is_required else [])

@@ -142,6 +142,8 @@ def test_equivalent_values_are_not_reported_as_a_change(old, new):
     ],
 )
 def test_edit_is_shown_and_data_loss_is_highlighted(old, new, expected_values, is_risky):
+    """A setting that is missing from a file is shown with Kafka's default, or as NOT_SET if it has
+    none. A change is risky if it can lose data or weaken security."""
     (change,) = compare(running_settings(old), next_settings(new))
     shown_values = (change.old, change.new)
 
@@ -151,6 +153,8 @@ def test_edit_is_shown_and_data_loss_is_highlighted(old, new, expected_values, i
 
 
 def test_old_text_is_hidden_if_a_provider_may_have_supplied_it():
+    """A config provider may supply secrets. The old rack is text and is hidden, but a
+    number is shown."""
     old = running_settings({"config.providers": None, "broker.rack": "secret", IO_THREADS: "3"})
     new = next_settings(
         {"broker.rack": "a", IO_THREADS: "6"}, hidden=frozenset({"config.providers"})
@@ -175,10 +179,12 @@ def test_unknown_name_is_misspelled_only_if_close_to_a_known_one(name, expected_
     (change,) = compare(running_settings({}), new)
 
     assert change.note.endswith(expected_note)
+    # Nothing is reported if the running broker was already started with that name.
     assert compare(running_settings({name: None}), new) == []
 
 
 def test_setting_that_the_installed_kafka_dropped_is_listed():
+    """`next_settings` describes the next start, with Kafka 4.1.0 installed."""
     name = "log.message.format.version"
     before = running_settings({name: "3.0"})
     after = next_settings({}, unknown=frozenset({name}))
@@ -192,6 +198,7 @@ def test_setting_that_the_installed_kafka_dropped_is_listed():
 
 @pytest.mark.parametrize("is_edited", [True, False])
 def test_duplicate_setting_is_reported_only_in_an_edited_file(is_edited):
+    """The file sets num.io.threads twice. The value 3 wins, so the line with 6 has no effect."""
     new = next_settings({IO_THREADS: "3"}, repeated={IO_THREADS: "6"}, is_edited=is_edited)
     changes = compare(running_settings({IO_THREADS: "3"}), new)
     expected_changes = [("6", Status.NO_EFFECT)] if is_edited else []
@@ -226,12 +233,15 @@ def test_value_in_the_suggested_command_is_shell_quoted(value):
 
 
 def test_new_line_with_the_default_has_no_effect_under_a_dynamic_setting():
+    """The new line sets num.io.threads to 8, which is Kafka's default."""
     old = running_settings({}, num_io_threads=DynamicSetting(IO_THREADS, "5", is_cluster_wide=True))
     (change,) = compare(old, next_settings({IO_THREADS: "8"}))
     assert change.status is Status.NO_EFFECT
 
 
 def test_existing_upper_case_listener_prefix_is_not_reported():
+    """Kafka expects a lower-case listener name here, but the line is not new, so it is
+    not a change."""
     name = "listener.name.SSL.ssl.keystore.location"
     before = running_settings({name: "/a"})
     after = next_settings({}, unknown=frozenset({name}))
@@ -240,6 +250,8 @@ def test_existing_upper_case_listener_prefix_is_not_reported():
 
 
 def test_edit_overridden_by_a_synonym_has_no_effect():
+    """log.retention.ms overrides log.retention.hours, whether it is in the file or set
+    dynamically."""
     (change,) = compare(
         running_settings({RETENTION_MS: "5", RETENTION_HOURS: "9"}),
         next_settings({RETENTION_MS: "5", RETENTION_HOURS: "1"}),
@@ -408,6 +420,9 @@ def test_edit_overridden_by_a_synonym_has_no_effect():
     ],
 )
 def test_only_a_lost_line_that_deletes_data_is_refused(old, new, expected_names):
+    """A line is lost if it is removed, or reset to a default in a file that looks replaced (another
+    line is gone, or the node id changed). Kafka's defaults are 168 hours of retention, the "delete"
+    policy, and 10080 minutes of offsets retention."""
     refused_lines = lost_lines(running_settings(old), next_settings(new))
     assert [line.line for line in refused_lines] == [
         f"{name}={old[name]}" for name in expected_names
@@ -426,6 +441,8 @@ def test_only_a_lost_line_that_deletes_data_is_refused(old, new, expected_names)
     ],
 )
 def test_adding_the_suggested_line_resolves_the_refusal(old, new):
+    """`intended` is the line that the refusal tells the operator to add if the change
+    is deliberate."""
     (lost_line,) = lost_lines(running_settings(old), next_settings(new))
     name, value = lost_line.intended.split("=")
     assert not lost_lines(running_settings(old), next_settings(new | {name: value}))
@@ -441,6 +458,8 @@ def test_adding_the_suggested_line_resolves_the_refusal(old, new):
     ids=["plan showed no change", "plan showed the default", "plan showed the removed line"],
 )
 def test_change_that_the_plan_showed_is_not_refused_later(planned, is_lost):
+    """Retention is reset to its default (168) and another line is gone. Together, these suggest a
+    replaced file, unless the plan already showed one of them."""
     before = running_settings({RETENTION_HOURS: "720", IO_THREADS: "3"})
     refused_lines = lost_lines(
         before, after=next_settings({RETENTION_HOURS: "168"}), planned=next_settings(planned)
@@ -505,6 +524,7 @@ def test_change_that_the_plan_showed_is_not_refused_later(planned, is_lost):
 def test_line_stays_lost_until_an_operator_sets_a_value(
     old, damaged_file, later_file, expected_still_lost
 ):
+    """`damaged_file` loses a line of `old`. The broker is later found running with `later_file`."""
     (lost_line,) = lost_lines(running_settings(old), next_settings(damaged_file))
     assert is_still_lost(lost_line, running_settings(later_file)) == expected_still_lost
 
@@ -528,6 +548,8 @@ def test_line_is_not_lost_if_a_config_provider_or_dynamic_setting_supplies_it():
     ],
 )
 def test_topic_with_its_own_value_is_not_at_risk(static, expected_topics):
+    """The broker's `static` line is lost. Retention does not affect a topic that is
+    only compacted."""
     topics = {
         "plain": {},
         "both": {"cleanup.policy": "compact,delete"},
@@ -563,6 +585,7 @@ def test_outcome_separates_applied_missing_and_unplanned_changes():
 
 
 def test_value_from_a_config_provider_stays_hidden_after_the_restart():
+    """The rack may be a secret from the config provider, so its change is left out."""
     before = running_settings({"config.providers": None, "broker.rack": "old secret"})
     after = running_settings(
         {"config.providers": None, "broker.rack": "new secret", IO_THREADS: "6"}

@@ -53,6 +53,7 @@ def test_every_check_function_is_listed_in_gate_checks():
 
 @pytest.mark.parametrize("check", [gate_checks.check_quorum, gate_checks.check_listeners])
 def test_a_check_fails_if_its_facts_were_not_gathered(check):
+    """These checks need facts that earlier checks store in the probe. A new probe has none."""
     roll = World(Schedule(THREE_BROKERS, registry=KRAFT)).make_roll()
     voters = [node for node in roll.brokers.values() if node.is_controller]
     with pytest.raises(gate_checks.FactNotGathered):
@@ -60,6 +61,7 @@ def test_a_check_fails_if_its_facts_were_not_gathered(check):
 
 
 def test_only_the_clearance_and_leave_stopped_modules_create_a_stop():
+    """A `Stop` that is created anywhere else could bypass the checks before a stop."""
     sources = {path: path.read_text(encoding="utf-8") for path in PACKAGE.rglob("*.py")}
     stop_call = re.compile(r"(?<![\w.])Stop\(\w")
     calling_modules = [path for path, text in sources.items() if stop_call.search(text)]
@@ -71,6 +73,7 @@ def test_only_the_clearance_and_leave_stopped_modules_create_a_stop():
 
 
 def test_roll_package_does_not_interpret_refused_connections_itself():
+    """The rules decide what a refused connection means, so roll/ must not read these attributes."""
     for path in (PACKAGE / "roll").rglob("*.py"):
         nodes = ast.walk(ast.parse(path.read_text(encoding="utf-8")))
         attribute_names = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
@@ -124,10 +127,14 @@ DOWN_AND_START_RESTARTS = NODE_DOWN._replace(start_ends_node=True)
     ],
 )
 def test_guard_takes_over_in_the_expected_cases(facts, takes_over):
+    """After a failed restart, the guard on the node's host can take over and start the node.
+    `start_ends_node` means that the start command is a restart, which stops a running process."""
     assert guard_takes_over(facts) is takes_over
 
 
 def test_closed_port_of_a_metrics_agent_does_not_mean_that_the_broker_is_down():
+    """Refusal.SOURCE is a closed port of the metrics agent. Refusal.NODE is one of the
+    node itself."""
     refused_reading = MetricsReading(
         asked_at=0, answered_at=0, reason="refused", refusal=Refusal.SOURCE
     )
@@ -141,6 +148,7 @@ def test_closed_port_of_a_metrics_agent_does_not_mean_that_the_broker_is_down():
 
 
 def test_member_without_metrics_is_not_reported_as_having_left():
+    """After the first stop, broker 3 (index 2) keeps running, but its metrics become unreadable."""
     invalid_metrics = Fault(
         FaultKind.PROXY_GARBAGE, node_index=2, after_stop=1, delay_s=1, duration_s=FOREVER
     )
@@ -181,12 +189,17 @@ def test_controller_of_a_batch_is_not_stopped_during_an_external_shutdown():
     )
 
     assert world.run().exit_code == ExitStatus.DONE
+    # The run stops only the three other brokers. Pid 100 is the controller's original process.
     assert was_already_stopping == [False] * 3
     assert "from outside this run: pid 100 is shutting down" in world.output
 
 
 @pytest.mark.parametrize("result", [CheckResult(defers=True), CheckResult(outdates=True)])
 def test_controller_of_a_batch_is_stopped_only_if_the_gate_clears_it(result, monkeypatch):
+    """An extra check keeps the controller out of its batch, by putting another broker
+    first (`defers`) or by invalidating earlier results (`outdates`). The controller is
+    restarted later instead."""
+
     def run_check(probe):
         # The controller is stopped last, when the rest of its batch is already down.
         return result if probe.away else CheckResult()
@@ -209,6 +222,8 @@ def test_controller_of_a_batch_is_stopped_only_if_the_gate_clears_it(result, mon
 
 @pytest.mark.parametrize(("response_time_s", "is_healthy"), [(2.5, True), (60.0, False)])
 def test_a_health_check_and_a_stop_agree_on_a_slow_listener(response_time_s, is_healthy):
+    """Broker 2 first responds at once, and then slows down. A ping may take 3 s longer
+    than usual."""
     clock = WorldClock()
     delay_s = 0.0
 
@@ -246,6 +261,8 @@ def test_another_broker_that_is_shutting_down_blocks_a_stop(has_usable_listener)
 
 
 def test_member_that_refuses_connections_is_not_reported_as_having_left():
+    """Only broker 1 is restarted. It rejoins the cluster, and then its listener refuses
+    connections."""
     world = World(Schedule(THREE_BROKERS, registry=KRAFT, plan_size=1))
     original_serving = world.registry.serving
 
@@ -282,6 +299,8 @@ def test_member_that_refuses_connections_is_not_reported_as_having_left():
 def test_external_restart_aborts_the_run_only_if_the_lock_was_lost_at_the_time(
     restart_timing, expected_exit_code, expected_code
 ):
+    """The lock expires 8 s after the first stop. A restart by another process while the lock is
+    lost may be the work of a second run."""
     faults = (
         Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=2, **restart_timing),
         Fault(FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=8),
@@ -344,6 +363,9 @@ ALL_CHECKS = [name_of(check) for check in GATE_CHECKS]
 def test_stale_checks_are_repeated_a_limited_number_of_times(
     usual_response_s, durations_s, expected_checks
 ):
+    """A slow check makes earlier results stale, and the whole round is then repeated up to three
+    times. After that, only the most time-critical checks are repeated. Results may be older in a
+    cluster that usually responds slowly, except for the result of the listener check."""
     gate = Gate(GATE_CHECKS, streak_s=110, usual_s=usual_response_s)
     assert checks_run_until_clear(gate, durations_s) == expected_checks
 
@@ -401,6 +423,9 @@ def test_refused_metrics_port_blocks_a_stop_but_a_timeout_does_not():
 
 
 def test_time_in_suspend_is_treated_as_time_without_the_lock():
+    """Another process restarts a broker before the lock expires, which is normally harmless. After
+    a suspend, that restart falls within the time when a second run may have held the lock."""
+
     class SuspendedLock(RecordingLock):
         def ensure_held(self):
             if was_lost := super().ensure_held():

@@ -116,6 +116,8 @@ def test_good_metrics_are_healthy() -> None:
     ],
 )
 def test_bad_metrics_are_unhealthy_with_a_reason(readings, expected_reason):
+    """Unless a case overrides them, both brokers are healthy and broker 1 is the controller.
+    LOG_RECOVERY has 7 of 9 logs remaining."""
     verdict = verdict_for(state=None, readings=readings)
     assert verdict.health is Health.UNHEALTHY
     assert expected_reason in verdict.why
@@ -164,6 +166,7 @@ class SingleBrokerCluster:
 def test_stale_reading_is_detected_and_the_next_fresh_one_is_accepted(
     uptime_ms, expected_age, next_check_at, next_uptime_ms
 ):
+    """After 10 s, the uptime should be 60,000 ms. Any shortfall is the age of the reading."""
     cluster = SingleBrokerCluster()
     assert cluster.check(at=0, uptime_ms=50_000) == HEALTHY
 
@@ -182,6 +185,8 @@ def test_cache_is_detected_under_frequent_polling() -> None:
 
 
 def test_cached_metrics_are_used_only_if_allowed_and_each_sample_once() -> None:
+    """The source caches its metrics for `max_age` seconds. An unchanged uptime means
+    the same sample."""
     cluster = SingleBrokerCluster(allow_cached=True, max_age=300.0)
     assert cluster.check(at=100, uptime_ms=50_000) == HEALTHY
     # The same sample is not counted twice, and is unhealthy once it is older than max_age.
@@ -207,6 +212,8 @@ def test_clock_drift_is_not_mistaken_for_a_cache() -> None:
 
 
 def test_unexpected_jvm_restart_breaks_the_streak_and_is_counted() -> None:
+    """A JVM is identified by its start time. Checks report `start_ms=5` unless they
+    pass another."""
     cluster = SingleBrokerCluster()
     cluster.history.jvms.came_back(1, Jvm(start_ms=4, uptime_ms=0))
     # The run started this JVM itself, so the restart is expected.
@@ -279,6 +286,8 @@ def test_unknown_verdict_neither_extends_nor_breaks_the_streak() -> None:
 def test_unhealthy_cluster_is_rechecked_before_the_interval_ends(
     unhealthy_count, check_duration_s, expected_pause_s
 ):
+    """The pause is the longest of 0.25 s, the check's duration, and a tenth of the unhealthy time
+    so far. However, the next check never starts more than one interval after the previous one."""
     verdicts = [UNHEALTHY] * unhealthy_count + [HEALTHY]
     log = simulate_wait(verdicts, HealthRule(count=1, interval=10, limit=10_000), check_duration_s)
 
@@ -296,12 +305,15 @@ def test_unhealthy_cluster_is_rechecked_before_the_interval_ends(
     ],
 )
 def test_unhealthy_time_is_added_up_to_the_limit(verdicts, check_duration_s):
+    """The wait before a failed check counts as unhealthy, as does the duration of that check. The
+    error repeats the reason of the UNHEALTHY verdict."""
     with pytest.raises(NeverHealthy, match="broker 2 is not registered"):
         simulate_wait(verdicts, HealthRule(count=3, interval=10, limit=30), check_duration_s)
 
 
 def test_healthy_time_does_not_count_towards_the_limit() -> None:
     log = simulate_wait([UNHEALTHY] + [HEALTHY] * 50, HealthRule(count=50, interval=10, limit=20))
+    # The wait lasted for 49 intervals of 10 s, far beyond the 20 s limit.
     assert log.end_times[-1] > CLOCK_START + 490
 
 
@@ -313,6 +325,8 @@ def test_time_in_suspend_does_not_count_towards_the_limit() -> None:
 
 
 def test_long_check_interval_is_not_mistaken_for_a_suspend() -> None:
+    """The 60 s before the failed check must count in full, and exceed the limit. If they were
+    treated as a suspend, only `longest_check` (30 s) would count."""
     with pytest.raises(NeverHealthy):
         simulate_wait(
             [HEALTHY, UNHEALTHY], HealthRule(count=3, interval=60, limit=50, longest_check=30)
@@ -343,6 +357,8 @@ def test_time_limit_resets_while_replicas_catch_up() -> None:
     rule = HealthRule(count=1, interval=10, limit=20)
     catching_up = under_replicated_verdicts(counts=[0, 9, 7, 7, 5, 3, 3, 1])
     log = simulate_wait([*catching_up, HEALTHY], rule, check_duration_s=9)
+    # Nine checks of 9 s far exceed the 20 s limit, which starts over whenever the count hits a new
+    # low.
     assert log.end_times[-1] > CLOCK_START + 80
 
     stalled = under_replicated_verdicts(counts=[0, 9, 7, 7, 7])
@@ -437,6 +453,8 @@ NO_BROKER_IS_CONTROLLER = two_readings(broker_1=BROKER_METRICS)
 
 
 def test_expected_number_of_active_controllers_is_healthy() -> None:
+    """With ZooKeeper, one broker must report being the active controller, if metrics are read at
+    all. During a migration that KRaft leads, no broker may."""
     assert verdict_for(KRAFT_STATE) == HEALTHY
     assert verdict_for(KRAFT_STATE, BROKER_1_IS_CONTROLLER) == HEALTHY
     assert verdict_for(ZOOKEEPER_STATE) == HEALTHY
@@ -531,6 +549,8 @@ QUORUM_WITH_LAGGING_VOTER = Quorum(
     ],
 )
 def test_bad_cluster_state_is_unhealthy_with_a_reason(state_changes, expected_code, expected_text):
+    """KRAFT_STATE is healthy. LAGGING_PARTITIONS are 30 partitions of "orders" that
+    wait for broker 3."""
     state = None if state_changes is None else replace(KRAFT_STATE, **state_changes)
     verdict = verdict_for(state)
     (reason,) = verdict.reasons
@@ -553,6 +573,8 @@ def test_missing_metric_is_unknown_and_not_0() -> None:
 
 
 def test_reason_for_an_unresponsive_broker_does_not_mention_metrics() -> None:
+    """NO_METRICS marks a reading that comes from a ping of the listener, in a run
+    without metrics."""
     refused_reading = MetricsReading(
         asked_at=100, answered_at=100, reason="refused", refusal=Refusal.NODE, **NO_METRICS
     )
@@ -565,6 +587,7 @@ def test_reason_for_an_unresponsive_broker_does_not_mention_metrics() -> None:
 
 
 def test_absent_voter_is_reported_once() -> None:
+    """Controller 101 lags, is absent and has a failed reading, but only the lag is reported."""
     voters = (
         QuorumReplica(101, behind_s=20.0),
         QuorumReplica(102, behind_s=0.0),
@@ -638,6 +661,8 @@ def with_metadata_lags_ms(*lags_ms: int) -> list[Metrics]:
     ],
 )
 def test_controller_metrics_are_judged_unless_cached(controller_metrics, expected_reason):
+    """The metrics belong to controllers 101, 102 and 103, in that order. The 60 s limit applies to
+    the difference between their lags. An empty reason means healthy."""
     readings = {
         node_id: MetricsReading(asked_at=100, answered_at=100, metrics=metrics)
         for node_id, metrics in zip(CONTROLLERS, controller_metrics, strict=False)
@@ -653,6 +678,7 @@ def test_controller_metrics_are_judged_unless_cached(controller_metrics, expecte
 
 def test_reason_names_the_broker_that_partitions_wait_for() -> None:
     """The broker is listed even if it is no longer a member of the cluster."""
+    # Both this partition and LAGGING_PARTITIONS wait for broker 3. The members are brokers 1 and 2.
     offline_partition = Partition("logs", 0, replicas=(3,), isr=(3,), leader=None)
     for changes in (
         {"under_replicated": LAGGING_PARTITIONS[:1]},
@@ -664,6 +690,8 @@ def test_reason_names_the_broker_that_partitions_wait_for() -> None:
 
 
 def test_health_timeout_gives_advice_that_fits_the_checks() -> None:
+    """A shrunken backlog and a mostly healthy cluster get specific advice. All else gets
+    "Fix this"."""
     # Each check is a verdict and the number of under-replicated partitions at that time.
     healthy_check = Verdict(Health.HEALTHY), 0
     lagging = Verdict(Health.UNHEALTHY, (Reason(key="u", text="behind", code="under-replicated"),))

@@ -21,7 +21,6 @@ CONTROLLERS = [
     Broker(node_id, f"n{node_id}", is_broker=False, is_controller=True)
     for node_id in (101, 102, 103)
 ]
-UPTIMES_S = {1: 500, 2: 900, 3: 100, 4: None}
 
 
 def reading_with_uptime(uptime_s: int | None) -> MetricsReading:
@@ -86,11 +85,10 @@ def reading_with_uptime(uptime_s: int | None) -> MetricsReading:
 def test_the_leader_of_the_quorum_is_the_last_of_the_voters(
     nodes, leader, controllers_first, expected_ids
 ):
+    """COMBINED_NODES are 1 to 3 and CONTROLLERS are 101 to 103, all voters. BROKERS are
+    1, 2 and 5."""
     sorted_nodes = Order(leader=leader, controllers_first=controllers_first).sort(nodes)
     assert [node.id for node in sorted_nodes] == expected_ids, (leader, controllers_first)
-
-
-RACKS = {1: "c", 2: "a", 3: "c", 4: "b"}
 
 
 @pytest.mark.parametrize(
@@ -103,8 +101,10 @@ RACKS = {1: "c", 2: "a", 3: "c", 4: "b"}
     ],
 )
 def test_nodes_are_ordered_by_id_rack_or_uptime(order_by, expected_ids):
-    nodes = [Broker(node_id, f"n{node_id}", rack=rack) for node_id, rack in RACKS.items()]
-    readings = {node_id: reading_with_uptime(uptime_s) for node_id, uptime_s in UPTIMES_S.items()}
+    racks = {1: "c", 2: "a", 3: "c", 4: "b"}
+    uptimes_s = {1: 500, 2: 900, 3: 100, 4: None}
+    nodes = [Broker(node_id, f"n{node_id}", rack=rack) for node_id, rack in racks.items()]
+    readings = {node_id: reading_with_uptime(uptime_s) for node_id, uptime_s in uptimes_s.items()}
     order = order_of(
         RunSettings(stop_command="", start_command="", order=order_by), controller=None
     )
@@ -129,6 +129,8 @@ def test_every_order_puts_the_quorum_leader_and_the_active_controller_last() -> 
 
 
 def test_active_controller_for_last_applies_without_other_voters() -> None:
+    """In both clusters, the leader is the only voter: combined node 1, or dedicated
+    controller 101."""
     for nodes, leader in (
         ([COMBINED_NODES[0], *BROKERS[1:]], 1),
         ([*BROKERS, CONTROLLERS[0]], 101),

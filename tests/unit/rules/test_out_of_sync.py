@@ -68,6 +68,7 @@ def state_with(*under_replicated: Partition) -> ClusterState:
 def test_partitions_do_not_block_the_restart_of_the_broker_they_all_wait_for(
     under_replicated, pending_ids, expected_broker_id
 ):
+    """Every partition has replicas on brokers 1 to 3. `pending_ids` have yet to be restarted."""
     filtered_state = without_ignored(
         state_with(*under_replicated), accepted={}, next_ones=pending_ids
     )
@@ -94,6 +95,8 @@ def test_partitions_do_not_block_the_restart_of_the_broker_they_all_wait_for(
     ],
 )
 def test_accepted_partition_must_not_get_worse(current_partition, is_ignored):
+    """The operator accepts, by topic or partition name, that broker 3 is out of sync
+    for orders-0."""
     for name in ("orders", "orders-0"):
         accepted = accepted_now(state_with(orders_partition(0, isr=(1, 2))), names=[name])
         filtered_state = without_ignored(
@@ -108,6 +111,8 @@ def test_accepted_partition_must_not_get_worse(current_partition, is_ignored):
 
 
 def test_blocking_broker_is_found_despite_accepted_partitions() -> None:
+    """The replicas are on brokers 1 to 3. Broker 3's lag on partition 0 is accepted, so both
+    partitions later wait only for broker 2."""
     accepted = accepted_now(state_with(orders_partition(0, isr=(1, 2))), names=["orders"])
     later_state = state_with(orders_partition(0, isr=(1,)), orders_partition(1, isr=(1, 3)))
     filtered_state = without_ignored(later_state, accepted=accepted, next_ones=(2,))
@@ -125,6 +130,8 @@ def test_blocking_broker_is_found_despite_accepted_partitions() -> None:
 )
 def test_an_accepted_replica_is_not_waited_for_if_its_broker_is_gone(in_sync, expected_removing):
     """The replica is treated as being removed, unless only one replica is still in sync."""
+    # Brokers 2 and 3 may be out of sync for partition 0. Partition 1 is not accepted and never
+    # changes.
     accepted = {"orders-0": frozenset([2, 3])}
     topic = Topic(
         "orders",
@@ -145,6 +152,8 @@ def test_an_accepted_replica_is_not_waited_for_if_its_broker_is_gone(in_sync, ex
 def test_a_refusal_because_of_a_down_broker_names_an_option_that_helps(
     running_ids, expected_option
 ):
+    """--allow-downtime lets a partition fall under min ISR, but never stops its last
+    running replica."""
     replicas = Replicas(assigned=(*running_ids, 9), in_sync=running_ids)
     placement = Placement((Topic("orders", (replicas,), min_in_sync=2),))
     (reason,) = blocked_by_down_brokers(

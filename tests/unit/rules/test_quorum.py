@@ -72,11 +72,14 @@ def controller(node_id: int) -> Broker:
     ],
 )
 def test_a_voter_may_be_stopped_while_the_others_are_a_majority(quorum, stopped_id, is_allowed):
+    """Voters are numbered from 1, and voter 1 leads. A lag above CAUGHT_UP_S (3 s) is
+    not caught up."""
     reason = reason_not_to_stop(controller(stopped_id), quorum)
     assert (reason == "") is is_allowed, (stopped_id, quorum)
 
 
 def test_leader_is_not_stopped_unless_the_other_voters_can_elect_a_successor() -> None:
+    """Without leader 1, only voter 3 could vote. Stopping a follower needs no election."""
     quorum = make_quorum(voter_lags_s=[0, 0, 0])
     voter_2 = replace(quorum.voters[1], can_elect=False)
     quorum = replace(quorum, voters=(quorum.voters[0], voter_2, quorum.voters[2]))
@@ -87,10 +90,12 @@ def test_leader_is_not_stopped_unless_the_other_voters_can_elect_a_successor() -
 
 
 def test_reason_lists_the_lagging_voters_and_the_required_majority() -> None:
+    """Voter 3 lags by 9 s, so stopping voter 1 would leave only voter 2."""
     reason = reason_not_to_stop(controller(1), make_quorum(voter_lags_s=[0, 0, 9]))
 
     assert "1 of 3 quorum voters" in reason
     assert "2 are needed (not caught up, or its port is closed: 3)" in reason
+    # With two voters, the stop is refused although neither lags.
     assert "closed: none)" in reason_not_to_stop(controller(1), make_quorum(voter_lags_s=[0, 0]))
 
 
@@ -106,6 +111,8 @@ def test_one_or_two_voters_never_tolerate_a_stop() -> None:
 
 
 def test_lagging_voters_and_brokers_are_reported() -> None:
+    """Voters are numbered from 1, and a lag of up to 3 s is fine. The quorum does not
+    list broker 14."""
     quorum = make_quorum(
         voter_lags_s=[0, 0.5, 7, NEVER_CAUGHT_UP],
         observers={11: 0.2, 12: 31.0, 13: NEVER_CAUGHT_UP, 99: 250.0},
@@ -142,6 +149,7 @@ def test_voter_with_a_new_disk_gets_advice_to_remove_and_add_it() -> None:
 
 
 def test_lagging_combined_node_is_reported_once() -> None:
+    """Node 2 lags by 9 s. It is reported as a voter, and not again as a broker."""
     assert [
         reason.key
         for reason in reasons(make_quorum(voter_lags_s=[0, 9, 0]), expected={2: COMBINED_NODE_2})
@@ -171,6 +179,7 @@ def quorum_led_by_2(epoch: int, log_ends: Iterable[int]) -> Quorum:
 def test_voter_is_caught_up_once_it_reaches_the_leaders_earlier_offset(
     earlier_offset, log_ends, epoch, expected_ids
 ):
+    """`log_ends` is for voters 1 to 3, and -1 means unknown. The leader, 2, is always caught up."""
     earlier_quorum = quorum_led_by_2(epoch=1, log_ends=[earlier_offset] * 3)
     current_quorum = quorum_led_by_2(epoch, log_ends)
     voters = confirmed(current_quorum, earlier_quorum).voters

@@ -164,8 +164,10 @@ def test_under_replicated_count_is_never_0_while_a_node_is_missing() -> None:
     members = {1: PRESENT, 2: ABSENT, 3: PRESENT}
     readings = {1: reading(under_replicated=0), 2: reading(under_replicated=0), 3: FAILED_READING}
     snapshot = take_snapshot(at=100, members=members, readings=readings, state=None)
+    # Node 2 has left the cluster, and node 3 has no metrics.
     assert snapshot.missing == {2, 3}
 
+    # The metadata's count of 0 becomes unknown, but a count above 0 is kept.
     snapshot = take_snapshot(at=100, members=members, readings={}, state=state_with())
     assert snapshot.under_replicated is None
 
