@@ -108,6 +108,7 @@ def test_signal_cancels_workers_at_next_sleep() -> None:
         signal.signal(signal.SIGUSR1, original_handler)
     time.sleep(0.1)
 
+    # Once unblocked, the worker was cancelled in clock.sleep(0), before it recorded "went on".
     assert events == ["began"]
 
 
@@ -127,6 +128,7 @@ def test_no_worker_runs_if_threads_cannot_be_created() -> None:
 def test_cancelling_workers_does_not_affect_other_sleeping_threads() -> None:
     """Later threads must still work, to start stopped brokers or to read the final metrics."""
     clock = Clock()
+    # BrokenWorkerMap raises on the main thread, which makes the clock cancel its workers.
     with pytest.raises(ZeroDivisionError):
         clock.concurrently(BrokenWorkerMap({"a": time.monotonic}))
 

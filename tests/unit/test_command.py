@@ -38,6 +38,7 @@ def run_tool(
 
 
 def test_task_output_on_a_full_disk_does_not_change_the_exit_code(tmp_path: Path) -> None:
+    """The module prints at import and defines no task, which is a usage error (exit code 2)."""
     (tmp_path / "chatty.py").write_text("print('hello')\n")
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONUNBUFFERED"}
     environment["PYTHONPATH"] = f"{Path.cwd()}:{tmp_path}"
@@ -51,6 +52,7 @@ def test_task_output_on_a_full_disk_does_not_change_the_exit_code(tmp_path: Path
 
 
 def test_replaced_stdout_does_not_change_the_exit_code() -> None:
+    """An unknown option exits with code 2, even if sys.stdout cannot be flushed."""
     code = (
         "import sys; from kafka_rolling_restart.__main__ import run; "
         "sys.stdout = object(); sys.argv = ['kafka-rolling-restart', '--no-such-option']; run()"
@@ -60,6 +62,7 @@ def test_replaced_stdout_does_not_change_the_exit_code() -> None:
 
 
 def test_broker_stopped_by_another_run_is_not_a_usage_error() -> None:
+    """Broker 1 is missing because Ann's run stopped it. Exit code 6 means the lock is held."""
     with FakeCluster() as kafka:
         groups = FakeGroups(FastClock(speed=5), count=1)
         address = groups.coordinator = kafka.nodes[2].address
@@ -97,6 +100,7 @@ def test_module_next_to_a_task_does_not_shadow_a_library(
         *UNREACHABLE_CLUSTER, "--task", "mytask", command=command, cwd=tmp_path
     )
 
+    # The tool got as far as connecting to ZooKeeper, so it imported the real libraries.
     assert exit_code == 3
     assert "127.0.0.1:1: Connection refused" in stderr
     assert "hijacked" not in stderr
@@ -142,6 +146,7 @@ def test_socket_does_not_reuse_the_descriptor_of_a_closed_stream() -> None:
             server.settimeout(30)
             connection, _ = server.accept()
             received = connection.recv(1000)
+            # The signal makes the tool print a message that contains "SIGTERM".
             process.send_signal(signal.SIGTERM)
             while chunk := connection.recv(1000):
                 received += chunk
@@ -188,6 +193,7 @@ def wait_until_the_echo_is_off(terminal: int) -> None:
 def test_password_prompts_have_no_echo_and_come_before_connecting(
     tmp_path: Path,
 ) -> None:
+    """The report's directory is missing, so the tool exits after the prompts, before connecting."""
     logins = ("--jmxproxy-user web", "--jmx-user jvm", "--zookeeper-user zk")
     arguments = [
         *UNREACHABLE_CLUSTER,

@@ -17,6 +17,7 @@ def test_example_passes_as_printed():
 
 
 def test_each_listed_world_is_defined_in_its_file():
+    """The guide has a table of five simulation classes ("worlds") and their files."""
     rows = re.findall(r"^``(\w+)`` +``(\S+\.py)``", manual.page(GUIDE), re.MULTILINE)
     assert len(rows) == 5
     for name, path in rows:

@@ -28,6 +28,7 @@ with signals.deferred():
     "output_mode", ["quiet", "> /dev/null 2>&1", "> /dev/full 2>&1", "2>&1 | cat"]
 )
 def test_ctrl_c_is_acknowledged_on_the_terminal(output_mode: str) -> None:
+    """The script prints "stopped" once it defers signals, as a run does while a broker is down."""
     shell = Shell(CRITICAL_SECTION_SCRIPT)
     shell.type(f"{START} {output_mode}\n")
     shell.wait_for("stopped")

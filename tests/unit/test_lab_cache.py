@@ -27,6 +27,7 @@ class FakeLab:
 
 
 def test_lab_is_reused_until_another_kind_is_needed():
+    """hold() takes the kind of lab, and a factory that it calls only if it needs a new lab."""
     cache = LabCache()
     lab = FakeLab()
     other_lab = FakeLab()

@@ -34,6 +34,7 @@ def test_rejected_write_is_counted_even_if_the_library_retries_it() -> None:
         )
 
         future = producer.send("strict", b"one")
+        # Only one record was sent, so a count above 1 shows that its retries are counted.
         assert wait_until(lambda: refusals.count > 1, timeout=10.0)
 
         state.errors.clear()

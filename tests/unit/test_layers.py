@@ -138,6 +138,7 @@ def test_no_modules_import_each_other():
 
 
 def test_gate_does_not_import_batch():
+    """roll/gate decides whether a stop is safe, and must not depend on the code that stops."""
     gate_files = [name for name in imports_by_file() if name.startswith("roll/gate/")]
     assert gate_files
 

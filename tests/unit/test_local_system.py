@@ -30,6 +30,7 @@ def test_stores_load_without_proc(simulated_macos, tmp_path):
     properties.write_text(f"security.protocol=SSL\nssl.truststore.location={STORES}/trust.jks\n")
     context = read_client_properties(str(properties)).tls.context
 
+    # The TLS context contains the certificates of the truststore.
     assert context.cert_store_stats()["x509"] > 0
 
 
@@ -84,6 +85,7 @@ def test_an_unknown_name_may_be_a_resolver_outage_only_on_macos(monkeypatch, pla
     [(256, resource.RLIM_INFINITY, [10240]), (256, 4096, [4096]), (100_000, 100_000, [])],
 )
 def test_the_limit_on_open_files_is_raised_as_far_as_allowed(monkeypatch, soft, hard, expected):
+    """``expected`` lists the new soft limit, or is empty if the limit is already high enough."""
     applied_limits = []
 
     def set_limit(_resource, limits):

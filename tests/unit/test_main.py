@@ -86,6 +86,10 @@ def test_run_continues_after_reacquiring_the_lock_if_no_jvm_changed() -> None:
 
 
 def test_lock_is_uncertain_until_external_restarts_are_ruled_out() -> None:
+    """After reacquiring the lock, the run reads the metrics to see whether any JVM changed.
+
+    The metrics are unreadable for the first 3 s, so the run cannot trust the lock at once.
+    """
     world = SingleRestartWorld(HEALTHY_BROKER, Fault(FaultKind.ALL_SESSIONS_EXPIRE, delay_s=4))
     ensure_held = world.lock.ensure_held
 
@@ -108,6 +112,7 @@ def test_health_is_rechecked_after_a_lock_outage() -> None:
     assert world.run().exit_code == 0
 
     outage_ended_at = world.began + outage.delay_s + outage.duration_s
+    # After the outage, the stop waits for two new healthy checks, one interval apart.
     assert world.stops[0].at >= outage_ended_at + world.schedule.check_interval_s
 
     retry_warnings = [line for line in world.console.errors if "Retrying for up to " in line]
@@ -143,6 +148,7 @@ def test_tasks_and_commands_run_in_the_order_of_kafka_utils(world: SingleRestart
 
 
 def test_death_of_another_broker_is_reported_during_a_restart() -> None:
+    """Broker 2 (index 1) crashes when broker 1 is stopped."""
     missing_ids: list[frozenset[int]] = []
     world = SingleRestartWorld(
         HEALTHY_BROKER, Fault(FaultKind.CRASHES, node_index=1, after_stop=1), unplanned_brokers=1
@@ -161,6 +167,7 @@ def test_death_of_another_broker_is_reported_during_a_restart() -> None:
 
 
 def test_failing_summary_does_not_change_the_outcome() -> None:
+    """The broker never starts, and that is reported although printing the summary raises."""
     world = SingleRestartWorld(BrokerBehaviour(start_attempts=(NO_EFFECT,) * 9))
     world.report.summary = raising(ZeroDivisionError())  # type: ignore[method-assign]
     world.run_expecting(exit_code=5)
@@ -543,14 +550,17 @@ def test_outcome_and_report_match_the_broker_state(tmp_path: Path, case: Outcome
     assert len(world.starts) == case.start_count
     assert report["commands"] == list(world.ending.commands) == list(case.commands)
     assert case.message in f"{report['outcome']} {broker['trouble']}"
+    # The run blames a stop command's option only if that command stopped another node.
     assert bool(world.roll.wrong_stop.option) is (case.code == "stopped-another-node")
 
+    # If the operator is told to start or check broker 1, the report must say that it may be down.
     may_be_down = START_COMMAND in case.commands or STATUS_COMMAND in case.commands
     reasons = {reason["code"] for reason in report["health"]["reasons"]}
     assert [node["id"] for node in report["may_be_down"]] == ([1] if may_be_down else [])
     assert ("broker-down" in reasons) is may_be_down
     assert "restart-in-progress" not in reasons
 
+    # If the resume command restarts a broker again, the outcome must explain why.
     is_incomplete = RESUME_COMMAND in case.commands and case.broker_state != "untouched"
     assert ("again: not all steps completed" in report["outcome"]) is is_incomplete
 
@@ -598,10 +608,12 @@ def test_late_broker_does_not_hide_that_another_broker_in_its_batch_is_down() ->
 
     ending = world.ending
     assert "broker 2 (n2) has since come back" in ending.message
+    # START_COMMAND starts broker 1, which is the only broker that is still down.
     assert (ending.code, ending.commands) == ("broker-down", (START_COMMAND,))
 
 
 def test_second_signal_exits_promptly_with_commands_despite_a_lost_broker() -> None:
+    """While broker 2 is slow to restart, broker 1 crashes and the operator sends two signals."""
     first_broker_crashes = Fault(FaultKind.CRASHES, node_index=0, after_stop=2)
     signals = Signal(after_stop=2, delay_s=30.0), Signal(after_stop=2, delay_s=31.0)
     brokers = HEALTHY_BROKER, BrokerBehaviour(registers_after_s=99.0)
@@ -612,6 +624,7 @@ def test_second_signal_exits_promptly_with_commands_despite_a_lost_broker() -> N
     second_signal_at = world.signalled[-1][0]
 
     assert result.at - second_signal_at < 4
+    # The operator is told to start broker 1 and to check broker 2.
     assert world.ending.commands == (START_COMMAND, "ssh n2 'service kafka2 status'")
 
 
@@ -674,9 +687,11 @@ def test_successful_run_reports_nothing_to_resume(
     (broker,) = report["brokers"]
     assert (broker["state"], broker["trouble"]) == ("restarted", None)
     assert broker["stopped"] < broker["gone"] < broker["back"] <= broker["healthy"]
+    # The SSH connection is closed once, as soon as the broker is back.
     assert world.ssh_closed_at == pytest.approx([world.roll.progress.records[0].back_at], abs=0.1)
     assert broker["down_s"] > 0
     assert broker["old_jvm_started"] != broker["new_jvm_started"]
+    # These durations follow from the default timings of the simulated broker.
     assert "restarted: down for 7 s, healthy after 7 s" in world.output
 
 
@@ -702,6 +717,8 @@ def test_slow_host_query_after_the_start_does_not_add_to_the_downtime(
 def test_stop_is_not_sent_after_the_tool_was_stalled(
     world: SingleRestartWorld, component: str, method: str
 ) -> None:
+    """Both methods are called between the last health check and the stop command."""
+
     def stall(*_args: object) -> bool:
         world.clock.sleep(600)
         return True
@@ -713,6 +730,8 @@ def test_stop_is_not_sent_after_the_tool_was_stalled(
 
 
 def test_bug_before_the_stop_sends_no_start(world: SingleRestartWorld) -> None:
+    """The bug occurs when the report file is flushed, right before the stop command."""
+
     def break_once(_patience: float = 2.0) -> bool:
         del world.report_file.flush  # restores the original method
         raise INTERNAL_ERROR
@@ -758,6 +777,11 @@ def test_signal_handlers_are_restored_after_a_task_replaces_them(world: SingleRe
 def test_signal_handlers_left_by_a_task_do_not_abort_the_critical_section(
     world: SingleRestartWorld,
 ) -> None:
+    """With their default handlers, these signals would suspend or kill the test process.
+
+    The run must ignore them while the broker is down, and restore the handlers afterwards.
+    """
+
     def raise_ignored_signals() -> None:
         for number in (*IGNORED, *LEFT_BEHIND):
             signal.raise_signal(number)
@@ -790,10 +814,15 @@ def test_forked_child_exits_when_it_leaves_its_task(world: SingleRestartWorld) -
 
     _pid, wait_status = os.waitpid(children[0], 0)
 
+    # The tool ends a child that leaves its task with this code, so that it restarts no brokers.
     assert os.waitstatus_to_exitcode(wait_status) == os.EX_SOFTWARE
 
 
 def test_signal_ends_the_start_retries_after_a_bug() -> None:
+    """After an internal error, the tool keeps trying to start the stopped broker.
+
+    No start works here, and the attempts must end within 5 s of the signal at 40 s.
+    """
     world = SingleRestartWorld(
         BrokerBehaviour(is_process_visible=False, start_attempts=(NO_EFFECT,) * 99)
     )
@@ -831,6 +860,7 @@ def test_only_post_stop_tasks_have_a_time_limit(world: SingleRestartWorld) -> No
 
 
 def test_subprocess_of_a_post_stop_task_does_not_ignore_sigalrm(world: SingleRestartWorld) -> None:
+    """The tool ignores SIGALRM while a broker is down, but the signal must still kill a child."""
     exit_codes: list[int] = []
 
     def run_program() -> None:
@@ -855,6 +885,7 @@ HEALTHY_STATE = three_voter_state()
     ids=["lagging voter", "unknown state", "under-replicated partition"],
 )
 def test_stop_is_postponed_while_the_gate_blocks_it(blocking_state: ClusterState) -> None:
+    """The gate is the check right before a stop. It gets the blocking state once, then passes."""
     world = world_with_gate_states(blocking_state, HEALTHY_STATE)
 
     assert world.run().exit_code == 0
@@ -863,6 +894,7 @@ def test_stop_is_postponed_while_the_gate_blocks_it(blocking_state: ClusterState
 
 
 def test_run_aborts_if_the_quorum_never_tolerates_the_stop() -> None:
+    """Broker 1 is one of three voters. Voter 3 lags, so the stop would leave no majority."""
     world = world_with_gate_states(VOTER_3_LAGGING)
     assert "controller 3, a quorum voter, has not caught up" in world.run_expecting(exit_code=3)
     assert world.stops == []
@@ -881,6 +913,8 @@ def test_other_brokers_report_under_replicated_partitions_during_a_restart(
     other_brokers: int, kind: FaultKind, expected_count: int | None
 ) -> None:
     """While all brokers are stopped, none can be queried, so the count is unknown."""
+    # The fault targets the second node. SSH_CUT does not affect its metadata, so it still reports
+    # the one partition that it shares with the stopped broker.
     world = SingleRestartWorld(
         HEALTHY_BROKER,
         Fault(kind, node_index=1, after_stop=1, duration_s=60),
@@ -918,6 +952,7 @@ def test_broker_that_may_still_exit_is_left_to_the_guard() -> None:
 
     assert result.exit_code == 5
     assert "may be DOWN" in world.ending.message
+    # The tool exits before the shutdown of 400 s ends, so only the guard can start broker 1.
     assert result.at < world.stops[0].at + 400
     assert result.eventually_up == {1}
 

@@ -88,6 +88,7 @@ def test_connect_finds_the_working_address_without_waiting_for_broken_ipv6(
     ipv6_outcome: object,
     expected_attempts: list[str],
 ) -> None:
+    """DNS lists the IPv6 address first, but the IPv4 address must be tried first."""
     fake_network.outcomes = {IPV4_ADDRESS: ipv4_outcome, IPV6_ADDRESS: ipv6_outcome}
 
     assert connect(HOST, timeout=1.0, names={}) == CONNECTED

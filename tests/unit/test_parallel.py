@@ -39,6 +39,9 @@ def test_call_in_thread_times_out_without_waiting_for_the_call() -> None:
     with pytest.raises(CallTimedOut, match="no response within 0.1 s"):
         call_in_thread(lambda: unblock.wait(timeout=60), limit=0.1)
     unblock.set()
+
+
+def test_call_in_thread_passes_on_the_result_or_exception() -> None:
     assert call_in_thread(lambda: "one", limit=10) == "one"
 
     with pytest.raises(ZeroDivisionError):
@@ -46,6 +49,7 @@ def test_call_in_thread_times_out_without_waiting_for_the_call() -> None:
 
 
 def test_calls_that_have_not_begun_at_the_limit_are_never_made() -> None:
+    """The first three calls block all three workers until after the time limit."""
     unblock = threading.Event()
     started_calls: list[int] = []
 

@@ -55,6 +55,7 @@ def test_async_task_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
 def test_task_under_home_imports_its_sibling_modules(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """shared_pool exists both next to the task and in the working directory, "here"."""
     for directory in ("here", "tasks"):
         (tmp_path / directory).mkdir()
         (tmp_path / directory / "shared_pool.py").write_text(f"POOL = {directory!r}\n")
@@ -97,6 +98,9 @@ def test_flags_without_a_value_and_ports_are_not_masked() -> None:
         "krr --bootstrap-server kafka-auth:9092",
     ):
         assert masked(line) == line
+
+
+def test_values_of_password_and_auth_arguments_are_masked() -> None:
     assert masked("start.sh --keystore-password hunter2 auth:hunter2") == (
         "start.sh --keystore-password *** auth:***"
     )

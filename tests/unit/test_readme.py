@@ -88,6 +88,7 @@ def test_the_readme_links_to_every_other_page() -> None:
 def test_the_guide_can_be_read_in_20_minutes() -> None:
     texts = [path.read_text(encoding="utf-8") for path in (manual.DOCS / "guide").glob("*.rst")]
     word_count = sum(len(text.split()) for text in texts)
+    # The limit assumes 225 words per minute.
     assert 0 < word_count <= 4500
 
 
@@ -209,6 +210,9 @@ def test_the_help_fits_a_terminal_of_80_columns() -> None:
     assert max(map(len, text.splitlines())) <= 80
     assert len(FIRST_SCREEN.splitlines()) <= 57
 
+
+def test_first_help_screen_mentions_only_existing_options() -> None:
+    # The examples pass these options to apt-get.
     apt_options = {"--download-only", "--force-confold"}
     assert set(OPTION.findall(FIRST_SCREEN)) - own_options() == apt_options
 
@@ -224,6 +228,7 @@ def test_the_commands_of_the_first_screen_are_accepted() -> None:
 
 
 def test_documented_cluster_file_loads(tmp_path: Path) -> None:
+    """The expected values are those of the example in options.rst."""
     blocks = manual.literal_blocks(manual.page("options.rst"))
     (text,) = ("\n".join(block) for block in blocks if block[0] == "clusters:")
     (tmp_path / "main.yaml").write_text(text)
@@ -251,6 +256,7 @@ def test_nothing_is_installed_outside_of_a_virtual_environment() -> None:
 def test_cron_examples_use_a_full_path(capsys: pytest.CaptureFixture[str]) -> None:
     """Cron's PATH contains only /usr/bin and /bin."""
     lines = [line.strip() for line in (*literal_lines(), *help_text(capsys).splitlines())]
+    # Every example with --no-confirm is meant to run unattended.
     lines = [line for line in lines if "kafka-rolling-restart -" in line and "--no-confirm" in line]
     assert len(lines) == 9
 

@@ -70,6 +70,10 @@ def recorded_settings(world):
 
 
 def test_plan_shows_a_changed_setting_and_refuses_a_removed_retention_setting():
+    """The brokers run with 4 I/O threads and an explicit log.retention.hours.
+
+    The topics "compacted-and-deleted" and "plain" would lose data without that setting.
+    """
     world = make_world()
     with recorded_settings(world) as server_properties:
         server_properties["num.io.threads"] = "6"
@@ -95,6 +99,7 @@ def test_broker_is_not_started_after_an_upgrade_removes_its_retention_setting():
 
 def test_broker_that_comes_back_without_its_data_stops_the_roll():
     world = make_world(replication_factor=1)
+    # The partitions have 1,000 records before the first stop, and none afterwards.
     world.high_watermark_of = lambda _server: 0 if world.stops else 1000
     result = world.run_cli(*SHORT_RUN)
 
@@ -112,6 +117,7 @@ def test_broker_that_comes_back_without_its_data_stops_the_roll():
     ids=["stop", "start"],
 )
 def test_command_that_succeeds_without_an_effect_stops_the_roll(first_broker, exit_code):
+    """The exit code is 4 if the broker never stops, and 5 if it never starts again."""
     world = make_world(first_broker=first_broker)
     assert world.run_cli(*SHORT_RUN).exit_code == exit_code
     assert set(world.stopped_ids) == {1}
@@ -121,8 +127,10 @@ def test_host_starts_its_broker_if_the_tool_is_killed():
     world = make_world(signals=(Signal(after_stop=1, delay_s=2.0, kill=True),))
     result = world.run_cli(*SHORT_RUN)
 
+    # A killed run has no exit code.
     assert result.exit_code is None
     assert world.starts == []  # the tool itself sent no start command
+    # The second JVM was therefore started by the guard on the host.
     assert len(world.servers[0].jvms) == 2
     assert 1 in result.eventually_up
 
@@ -139,6 +147,7 @@ def fake_config_check_output(world, lines):
     "lines", [INVALID_SETTING_OUTPUT, INVALID_KEYSTORE_OUTPUT], ids=["setting", "key store"]
 )
 def test_broker_that_kafka_would_not_start_is_not_stopped(lines):
+    """``lines`` is the output of the host's configuration check. Its last line has the error."""
     world = make_world()
     fake_config_check_output(world, lines)
     with pytest.raises(Refused):
@@ -151,6 +160,7 @@ def test_broker_that_kafka_would_not_start_is_not_stopped(lines):
 
 
 def test_broken_configuration_is_not_forgotten_if_the_next_check_fails():
+    """After the preflight, one check rejects the configuration, and later ones get no response."""
     world = make_world()
     machine = world.machines[0]
     restart_plan = world.restart_plan
@@ -219,6 +229,7 @@ class JumpHost(paramiko.ServerInterface):
 
 
 def test_hosts_are_reached_through_the_jump_host(tmp_path):
+    """Broker 2 is at 127.0.0.2. The fake jump host records where it is asked to connect."""
     jump_host = JumpHost()
     paramiko.ECDSAKey.generate().write_private_key_file(tmp_path / "key")
     with FakeCluster() as kafka, listening(jump_host.serve) as port:
@@ -255,6 +266,7 @@ class Note(PreStopTask):
 
 
 def test_cluster_file_and_task_of_kafka_utils_work(task_directory):
+    """The task appends the name of each host to the file that --task-args names."""
     (task_directory / "note.py").write_text(KAFKA_UTILS_TASK)
     (task_directory / "main.yaml").write_text(
         "clusters:\n  east:\n    broker_list: [n1:9092, n2:9092, n3:9092]\n"

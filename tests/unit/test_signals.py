@@ -110,6 +110,7 @@ def test_a_signal_that_a_task_swallowed_is_obeyed_before_the_next_broker_is_stop
 
 
 def test_job_control_cannot_suspend_the_critical_section() -> None:
+    """The critical section, deferred(), covers the time during which a broker is stopped."""
     original_handler = signal.getsignal(signal.SIGTSTP)
     with make_signals().deferred():
         for number in (signal.SIGTSTP, signal.SIGTTOU, signal.SIGTTIN):
@@ -157,6 +158,7 @@ class SignalsWithLateQuitKey(Signals):
 
 
 def test_quit_request_at_the_moment_of_a_stop_is_acknowledged() -> None:
+    """The q key is pressed just before the stop, but its wake-up signal arrives during the stop."""
     announcements: list[str] = []
     signals = SignalsWithLateQuitKey(announce=announcements.append, clock=WorldClock())
 

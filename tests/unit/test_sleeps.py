@@ -13,6 +13,7 @@ from tests.support.sleeps import Sleeps
 def test_a_test_whose_thread_sleeps_for_long_fails(
     request: pytest.FixtureRequest, sleeps: Sleeps
 ) -> None:
+    """check() fails the test if any thread has slept for more than 0.1 s at a time."""
     assert "no_long_sleep" in request.fixturenames  # the fixture applies to every unit test
     time.sleep(0.001)
     sleeps.check()

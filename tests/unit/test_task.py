@@ -48,6 +48,7 @@ POST_START_TASK = """
 
 
 def test_kafka_utils_task_is_loaded_from_the_current_directory(task_directory: Path) -> None:
+    """The source defines one task per phase: Before, After and Last. Before parses --to."""
     tasks = load_task_source(task_directory, KAFKA_UTILS_TASKS + POST_START_TASK, "--to '3.9 .1'")
     all_tasks = (*tasks.pre_stop, *tasks.post_stop, *tasks.post_start)
 
@@ -61,9 +62,13 @@ def test_task_in_the_current_directory_takes_precedence_over_an_installed_module
     site_packages = tmp_path_factory.mktemp("site-packages")
     (site_packages / "mytask.py").write_text("raise SystemExit('another module')")
     sys.path.insert(0, str(site_packages))
+    # This writes the tasks Before and After to mytask.py in the current directory, and loads it.
     (source,) = load_task_source(task_directory, KAFKA_UTILS_TASKS).sources
 
     assert source == f"--task mytask is loaded from {task_directory / 'mytask.py'}: Before, After"
+
+
+def test_no_task_sources_are_listed_without_tasks() -> None:
     assert load([], arguments=[]).sources == ()
 
 
@@ -78,6 +83,7 @@ KAFKA_UTILS_BASE_CLASSES = """
 
 
 def test_task_classes_of_an_installed_kafka_utils_are_accepted(task_directory: Path) -> None:
+    """One pre-stop and one post-stop task derive from the classes of a stand-in kafka_utils."""
     package = task_directory / "kafka_utils" / "kafka_rolling_restart"
     package.mkdir(parents=True)
     (package / "task.py").write_text(textwrap.dedent(KAFKA_UTILS_BASE_CLASSES))
@@ -140,8 +146,10 @@ def test_module_in_the_current_directory_does_not_shadow_a_library(task_director
     (task_directory / "pyte.py").write_text("raise SystemExit('hijacked')")
     sys.path.insert(0, "")  # `python -m` and `python -c` put the current directory first
     sys.modules.pop("pyte", None)
+    # Even a failed load adjusts sys.path. The second load must not add the directory again.
     with pytest.raises(UsageError, match="--task nowhere.at.all: no such module"):
         load(["nowhere.at.all"], arguments=[])
+    # pyte is an installed library. Importing the local pyte.py instead would fail this load.
     load_task_source(task_directory, "import pyte\n" + textwrap.dedent(KAFKA_UTILS_TASKS))
 
     assert sys.path[-1] == str(task_directory)
@@ -173,6 +181,7 @@ def test_slow_task_import_does_not_shift_report_timestamps(task_directory: Path)
 def test_imported_task_classes_are_used_only_if_the_module_defines_none(
     task_directory: Path,
 ) -> None:
+    """Both modules import the task After. Only the one in ``source`` also defines its own."""
     (task_directory / "rollback.py").write_text(textwrap.dedent(KAFKA_UTILS_TASKS))
     legacy_import = "from kafka_utils.kafka_rolling_restart.task import TaskFailedException\n"
     (task_directory / "another.py").write_text(f"{legacy_import}from rollback import After\n")

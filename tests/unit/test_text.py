@@ -117,6 +117,7 @@ LIVE_VIEW_ESCAPES = re.compile(r"\x1b\[(?:[\d;]*m|\d+A|K|J)|\r(?=\x1b|\n)")
 def test_control_characters_in_host_output_are_removed(
     method: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
+    """Each method prints text with escape sequences and the secret "hunter2"."""
     plain_report = Report(Writer(PlainScreen()), verbose=2)
     OUTPUT_METHODS[method](plain_report)
     plain_report.close()
@@ -132,6 +133,7 @@ def test_control_characters_in_host_output_are_removed(
 def test_control_characters_in_host_output_are_removed_from_the_live_view(
     method: str, columns: int
 ) -> None:
+    """Each method prints text with escape sequences and the secret "hunter2"."""
     with terminal(columns=columns, has_signs=True) as fake_terminal:
         fake_terminal.show(STOPPING)
         live_report = Report(Writer(fake_terminal.screen), verbose=2)
@@ -154,6 +156,7 @@ def test_control_characters_in_arguments_are_removed(
         parse([option, UNSAFE_TEXT])
     stderr = capsys.readouterr().err
 
+    # UNSAFE_TEXT contains ESC [2J. The error quotes it, but without a raw ESC character.
     assert "[2J" in stderr
     assert is_sanitised(stderr)
 
@@ -186,6 +189,7 @@ def test_traceback_includes_locations_and_causes() -> None:
         Report(writer).traceback(error)
     stderr = "".join(writer.errors)
 
+    # The two tracebacks have three frames in this file, and the cause is printed first.
     assert stderr.count("test_text.py") >= 3
     assert "ValueError: boom" in stderr.partition("AssertionError: plain")[2]
 
@@ -210,6 +214,10 @@ command.run()
 
 
 def test_uncaught_exception_is_sanitised_in_any_thread() -> None:
+    """The script raises the same error twice: in a worker thread and in the main thread.
+
+    The error's message contains an ESC character, which becomes "?", and a password.
+    """
     process = subprocess.run(
         [sys.executable, "-c", CRASHING_SCRIPT], capture_output=True, text=True, timeout=30
     )
@@ -248,6 +256,7 @@ def test_prose_about_secrets_is_not_masked(message: str) -> None:
 def test_message_keeps_its_text_around_a_masked_command(command: str) -> None:
     message = f"`{command}`: exit 1"
     masked_text = masked_message(message.format("me:hunter2"))
+    # Masking a second time changes nothing.
     assert masked_text == masked_message(masked_text) == message.format("***")
 
 
@@ -258,6 +267,7 @@ LISTENERS = {
 
 
 def test_kafkas_settings_pass_the_mask_unchanged() -> None:
+    """Many settings contain words such as "auth" or "token", but are not secrets."""
     # The first synonym of a setting holds its effective value.
     values = {name: synonyms[0][1] for name, synonyms in recorded_configs.broker_settings().items()}
     for name, value in (values | LISTENERS).items():

@@ -85,6 +85,7 @@ def test_each_entry_is_well_formed() -> None:
         assert CODE_PATTERN.match(entry.code)
         assert entry.title, entry
         assert not entry.title.endswith("."), entry
+        # `means` and `look` are the sections "What it means" and "What to check".
         assert entry.means, entry
         assert entry.look, entry
         for text in (entry.title, entry.means, entry.look):
@@ -134,6 +135,7 @@ def test_overview_table_uses_the_same_titles_as_the_entries() -> None:
     rows = ROW.findall(page.replace("``", "`"))
     assert len(rows) > 15
 
+    # An entry's title may end in "(warning)" or "(note)", which the table omits.
     titles = {entry.code: re.sub(r" \((warning|note)\)$", "", entry.title) for entry in CATALOGUE}
     assert [(code, title) for code, _, title in rows if titles.get(code) != title] == []
 
@@ -193,6 +195,7 @@ def codes_of_exit_code_5() -> set[str]:
 
 
 def test_the_list_begins_with_each_code_of_exit_code_5() -> None:
+    """--explain first lists the codes after which a broker may be down."""
     broker_down_codes = {
         entry.code for entry in CATALOGUE if entry.may_be_down == "yes, exit code 5"
     }
@@ -248,6 +251,7 @@ def test_every_error_and_warning_has_a_code() -> None:
 
 
 def test_a_code_of_an_old_report_is_explained() -> None:
+    """RETIRED holds the codes that the tool no longer prints."""
     for code in RETIRED:
         entry = find(f"[{code}]")
         assert entry is not None

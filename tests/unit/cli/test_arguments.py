@@ -113,6 +113,7 @@ def resume_arguments(argv: str | list[str], began: datetime | None = RUN_STARTED
 def test_resume_command_changes_directory_for_relative_paths(
     monkeypatch: pytest.MonkeyPatch, option: str, changes_directory: bool
 ) -> None:
+    """Task modules and local commands may depend on the working directory, as paths do."""
     monkeypatch.setattr("sys.argv", ["krr"])
     options = parse(["-t", "main", *option.split()])
 
@@ -122,6 +123,10 @@ def test_resume_command_changes_directory_for_relative_paths(
 
 
 def test_resume_command_drops_if_newer_for_incomplete_tasks() -> None:
+    """Brokers 2 and 3 still need their tasks, which ``began=None`` expresses.
+
+    --if-newer would skip them if they have already been restarted.
+    """
     line = resume_arguments("-t main --if-newer /etc/kafka --if-newer=/opt/kafka", began=None)
     assert line == "-t main --broker-ids 2,3"
 
@@ -135,7 +140,11 @@ def test_resume_command_has_the_absolute_program_path(tmp_path: Path) -> None:
             program_called(program, directory=str(tmp_path), uses_directory=False) == f"'{script}'"
         )
 
+    # A program that the shell found on its PATH keeps its bare name.
     assert program_called("krr", directory=str(tmp_path), uses_directory=False) == "krr"
+
+
+def test_resume_command_changes_to_a_needed_working_directory_if_it_exists() -> None:
     assert (
         program_called("krr", directory="/my tasks", uses_directory=True) == "cd '/my tasks' && krr"
     )
@@ -147,11 +156,13 @@ def test_resume_command_uses_python_m_if_the_tool_was_run_as_a_module() -> None:
     module = "kafka_rolling_restart/__main__.py"
     command = f"{sys.executable} -m kafka_rolling_restart"
     assert program_called(f"/x/{module}", directory="/tmp", uses_directory=False) == command
+    # If the run depends on its working directory, the command changes to that directory first.
     assert (
         program_called(f"/x/{module}", directory="/tmp", uses_directory=True)
         == f"cd /tmp && {command}"
     )
 
+    # In a source checkout, the cd is always needed, or Python would not find the package.
     root = str(Path(arguments.__file__).parents[2])
     assert (
         program_called(f"{root}/{module}", directory=root, uses_directory=False)
@@ -169,6 +180,7 @@ OPTIONS_WITH_SECRETS = """
 
 @pytest.mark.parametrize("command_line", OPTIONS_WITH_SECRETS.strip().splitlines())
 def test_resume_command_replaces_a_secret_with_a_variable(command_line: str) -> None:
+    """Each command line contains the secret "hunter2" in one or two of its values."""
     argv = ["-t", "main", *shlex.split(command_line)]
     line = resume_arguments(argv)
     assert "hunter2" not in line
@@ -182,6 +194,7 @@ def test_resume_command_replaces_a_secret_with_a_variable(command_line: str) -> 
 
     # With the variables, the shell restores the original values.
     secrets = [argument.removeprefix("--task-args=") for argument in argv if "hunter2" in argument]
+    # A variable is named after its option. A second secret in that option gets the suffix _2.
     variable = "STOP_COMMAND" if "--stop-command" in argv else "TASK_ARGS"
     env = dict(zip((variable, f"{variable}_2"), secrets, strict=False))
     process = subprocess.run(print_arguments, capture_output=True, text=True, env=env, check=True)
@@ -194,6 +207,7 @@ def test_resume_command_replaces_a_secret_with_a_variable(command_line: str) -> 
 def test_every_duration_is_a_number_of_seconds_or_has_a_unit() -> None:
     seconds_by_text = {"90": 90, "0.5": 0.5, "1e3": 1000, "90s": 90, "5m": 300, "2h": 7200}
     seconds_by_text |= {"5:00": 300, "1:30:00": 5400}  # YAML's base-60 notation
+    # The help shows the value of every duration option as S, for seconds.
     duration_options = [action for action in make_parser()._actions if action.metavar == "S"]
     assert len(duration_options) == 6
 
@@ -203,9 +217,10 @@ def test_every_duration_is_a_number_of_seconds_or_has_a_unit() -> None:
 
 
 def test_timestamp_with_a_time_zone_is_parsed() -> None:
+    """--started-before converts a timestamp to its age in seconds."""
     three_hours_ago = datetime.now(timezone(timedelta(hours=5))) - timedelta(hours=3)
     age_s = parse(["-t", "main", "--started-before", three_hours_ago.isoformat()]).started_before
-    assert age_s == pytest.approx(10_800, abs=60)
+    assert age_s == pytest.approx(3 * 3600, abs=60)
 
 
 # Each command line, with the option values that it sets.
@@ -355,6 +370,7 @@ def test_usage_error_is_reported_in_one_line(
 def test_source_option_selects_its_source_even_with_the_default_value(
     command_line: str, expected_source: str | None
 ) -> None:
+    """An option of a metrics source selects that source. 9090 is JMXProxy's default port."""
     assert named_source(parse(["-t", "main", *command_line.split()])) == expected_source
 
 
@@ -379,6 +395,7 @@ def test_the_shell_completes_cluster_types_names_and_options(tmp_path: Path) -> 
     directory = tmp_path / ".kafka_discovery"
     directory.mkdir()
     (directory / "main.yaml").write_text("clusters: {east: {}, europe: {}, west: {}}")
+    # This file is invalid YAML, so it offers a cluster type but no cluster names.
     (directory / "mirror.yaml").write_text("a: [")
     (directory / "other.yaml").write_text("clusters: {south: {}}")
     expected_completions = {
@@ -449,6 +466,7 @@ run()
 def test_help_imports_neither_third_party_libraries_nor_the_restart_code(
     command_line: str, expected_output: str
 ) -> None:
+    """The script runs the tool, and lists every module that the tool imported on stderr."""
     command = [sys.executable, "-c", LIST_MODULES_SCRIPT, *command_line.split()]
     process = subprocess.run(command, capture_output=True, text=True, timeout=30)
     assert process.returncode == 0, process.stderr

@@ -153,6 +153,7 @@ def test_the_name_and_the_password_may_be_quoted(
 def test_tokenauth_option_selects_a_delegation_token(
     tmp_path: Path, option: str, has_token: bool, principal: str
 ) -> None:
+    """With a token, the username is the token's id, so the principal is unknown (empty)."""
     jaas = f'{SCRAM_MODULE} required username="id" password="hmac" {option};'
     access = read_properties(tmp_path, *sasl_properties(jaas))
     assert (access.has_token, access.principal) == (has_token, principal)
@@ -207,6 +208,7 @@ def test_config_provider_references_are_resolved(tmp_path: Path) -> None:
         f"${{file:{secrets}:word}}": SECRET,
         f"${{dir:{tmp_path}:secrets}}": secrets.read_text(),
         "${env:HOME}": os.environ["HOME"],
+        # No provider is named "other", so this text is kept as it is.
         "${other:x}$x": "${other:x}$x",
     }.items():
         text = jaas.replace("USER", "alice").replace("PASSWORD", reference)
@@ -226,6 +228,7 @@ def test_a_provider_file_is_read_as_utf_8_if_it_is_valid(tmp_path: Path, encodin
 
 
 def test_references_in_ignored_settings_are_not_resolved(tmp_path: Path) -> None:
+    """Neither reference can be resolved, but a plaintext connection uses neither setting."""
     access = read_properties(
         tmp_path,
         *PROVIDERS,
@@ -262,6 +265,7 @@ def test_files_and_values_beyond_the_limit_are_refused(tmp_path: Path) -> None:
         "x" * TEXT_LIMIT,
         f"${{file:{tmp_path}/large:key}}",
         f"${{dir:{tmp_path}:large}}",
+        # This file is below the limit, but three references to it exceed the limit.
         f"${{dir:{tmp_path}:half}}" * 3,
     ):
         assert "1 MiB limit" in str(
@@ -390,6 +394,7 @@ def cluster_id_over_tls(
 
 
 def test_ca_is_loaded_from_a_file_or_inline(tmp_path: Path, ca: CertificateAuthority) -> None:
+    """The fake broker returns its id, "fake-cluster", only after a successful TLS handshake."""
     # Trusting an intermediate CA is enough, even without its root CA.
     intermediate_ca = CertificateAuthority(tmp_path, "issuing", parent=ca)
     access = read_properties(tmp_path, *truststore_properties(intermediate_ca))
@@ -405,11 +410,13 @@ def test_ca_is_loaded_from_a_file_or_inline(tmp_path: Path, ca: CertificateAutho
 
 
 def test_host_name_is_verified_unless_disabled(tmp_path: Path, ca: CertificateAuthority) -> None:
+    """The client connects to 127.0.0.1, but the broker's certificate is for 127.0.0.9."""
     lines = truststore_properties(ca)
     access = read_properties(tmp_path, *lines)
     with pytest.raises(KafkaUnavailable, match="TLS: its certificate does not match the host name"):
         cluster_id_over_tls(access, ca, certificate_host="127.0.0.9")
 
+    # An empty algorithm disables the verification, so the request succeeds.
     access = read_properties(tmp_path, *lines, "ssl.endpoint.identification.algorithm=")
 
     assert cluster_id_over_tls(access, ca, certificate_host="127.0.0.9") == "fake-cluster"
@@ -421,6 +428,7 @@ def test_host_name_is_verified_unless_disabled(tmp_path: Path, ca: CertificateAu
 def test_client_certificate_is_loaded_from_a_file_or_inline(
     tmp_path: Path, ca: CertificateAuthority, password: bytes | None, password_lines: list[str]
 ) -> None:
+    """The fake broker verifies the client certificate before it returns its cluster id."""
     client_pem = ca.issue("ours", password=password)
     key, certificate = inline_key_and_certificate(client_pem)
     file_keystore = [f"ssl.keystore.location={client_pem}"]
@@ -438,6 +446,7 @@ def test_unusable_store_is_reported(tmp_path: Path, ca: CertificateAuthority) ->
     client_pem = ca.issue("ours", password=b"right")
     truststore = "ssl.truststore.type=PEM\nssl.truststore"
     keystore = "ssl.keystore.type=PEM\nssl.keystore"
+    # The sample stores have the password SECRET, but the key in client.jks has a different one.
     expected_errors = {
         f"ssl.truststore.location={STORES}/trust.p12": "the password is wrong, or the file",
         f"ssl.truststore.location={STORES}/trust.jks\nssl.truststore.password=x": (
@@ -477,6 +486,7 @@ def test_java_stores_are_read_regardless_of_their_declared_type(
     access = read_properties(
         tmp_path,
         "security.protocol=SSL",
+        # This type is deliberately wrong.
         "ssl.truststore.type=PEM",
         f"ssl.truststore.location={truststore}",
         f"ssl.truststore.password={SECRET}",
@@ -485,6 +495,7 @@ def test_java_stores_are_read_regardless_of_their_declared_type(
         f"ssl.key.password={key_password}",
     )
 
+    # The fake broker uses the same self-signed certificate, and requires it from the client.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     (tmp_path / "node.pem").write_text(
         private_key(keystore.read_bytes(), password=SECRET, key_password=key_password)
@@ -517,11 +528,13 @@ def test_unreadable_or_binary_file_is_a_usage_error(tmp_path: Path) -> None:
 
 
 def test_plaintext_ignores_tls_settings(tmp_path: Path) -> None:
+    # An empty file gives the default access, which is plaintext.
     assert read_properties(tmp_path) == KafkaAccess()
     assert read_properties(tmp_path, "ssl.truststore.location=/no/file").tls is None
 
 
 def test_password_is_decoded_as_latin_1_like_in_java(tmp_path: Path) -> None:
+    """In Latin-1, the two UTF-8 bytes of "é" are "Ã©". A byte order mark does not change that."""
     jaas = f'sasl.jaas.config={SCRAM_MODULE} required username="a" password="é";'
     text = "\n".join(["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=SCRAM-SHA-256", jaas])
     for data, password in (

@@ -72,6 +72,7 @@ def test_file_options_do_not_leak_into_the_next_parse(tmp_path: Path) -> None:
     )
     assert vars(make_parser().parse_args([])) == defaults
 
+    # The parser must also still handle an invalid value in the usual way, by exiting.
     with pytest.raises(SystemExit) as raised:
         make_parser().parse_args(["--check-count", "none"])
     assert raised.value.code == ExitStatus.USAGE
@@ -79,6 +80,7 @@ def test_file_options_do_not_leak_into_the_next_parse(tmp_path: Path) -> None:
 
 def test_file_options_parse_like_command_line_options(tmp_path: Path) -> None:
     options, _ = merge_with_file(tmp_path, SAMPLE_FILE_OPTIONS)
+    # These are the same options as in SAMPLE_FILE_OPTIONS.
     cli_options = arguments.parse(
         [
             "-t",
@@ -108,6 +110,7 @@ def test_file_options_parse_like_command_line_options(tmp_path: Path) -> None:
     ],
 )
 def test_command_in_the_file_may_fetch_a_secret(tmp_path: Path, name: str, value: str) -> None:
+    """Literal secrets are rejected in a cluster file, but these values only resemble one."""
     options, _ = merge_with_file(tmp_path, f" {{task: x, {name}: '{value}'}}")
     parsed_value = getattr(options, name.replace("-", "_"))
     assert value in (parsed_value if isinstance(parsed_value, list) else [parsed_value])
@@ -119,6 +122,7 @@ def test_resume_command_overrides_the_canary_count_of_the_file(tmp_path: Path) -
 
     assert setup.pace.canary == 1
     assert " --canary 1 " in setup.resume([2], setup.pace)
+    # Once the canary is done, an explicit 0 keeps the file's value from applying again.
     assert " --canary 0 " in setup.resume([2], replace(setup.pace, canary=0))
 
 
@@ -205,6 +209,7 @@ def test_every_flag_in_the_file_can_be_negated_on_the_command_line(tmp_path: Pat
     for action in parser._actions:
         name = action.option_strings[-1].removeprefix("--")
         is_flag = action.nargs == 0
+        # Skip negations, and --controllers-first and --controllers-last, which negate each other.
         if not is_flag or name in NOT_IN_A_FILE or name.startswith(("no-", "controllers-")):
             continue
 
@@ -223,6 +228,9 @@ def test_plan_lists_the_options_from_the_file(tmp_path: Path) -> None:
         f"options in {tmp_path}/main.yaml: '--stop-command=stop it'; the command line overrides "
         "--metrics"
     ]
+
+
+def test_plan_omits_empty_lists_of_used_or_overridden_file_options() -> None:
     assert FileOptions().lines() == []
     assert FileOptions(path="/x", words=("--pause=5",)).lines() == ["options in /x: --pause=5"]
 
@@ -263,6 +271,7 @@ def test_invalid_file_option_is_reported_with_its_key(
     message = str(error.value)
     assert expected_error in message
     assert "\n" not in message
+    # Some of the options contain this secret.
     assert "hunter2" not in message
 
     key = option.partition(":")[0]
@@ -327,6 +336,7 @@ def test_option_without_effect_is_rejected(
     write_cluster_file(tmp_path, f" {{{options_yaml}}}")
     with pytest.raises(UsageError) as error:
         build_setup(tmp_path, *command_line.split())
+    # In the table, FILE marks where the message names the cluster file, in parentheses.
     assert expected_error.replace("FILE", f"({tmp_path}/main.yaml") in str(error.value)
 
     is_caused_by_file = bool(options_yaml) and not command_line
@@ -334,6 +344,7 @@ def test_option_without_effect_is_rejected(
 
 
 def test_file_option_that_this_run_does_not_need_is_accepted(tmp_path: Path) -> None:
+    """On the command line, the first two options would be rejected for having no effect."""
     write_cluster_file(tmp_path, " {task-timeout: 5m, controllers-last: true, pause: 2m}")
     setup = build_setup(tmp_path)
 
@@ -359,6 +370,7 @@ def test_resume_command_pins_the_cluster_and_discovery_path(
     tmp_path: Path, cli_arguments: str
 ) -> None:
     """The run may be resumed with another KAFKA_DISCOVERY_DIR, directory or local cluster."""
+    # The file's local cluster is "east". The command line does not name a cluster.
     write_cluster_file(tmp_path, " {}")
     relative_path = os.path.relpath(tmp_path)
     call = recorded_call(

@@ -54,6 +54,7 @@ def test_resume_command_keeps_all_options_except_the_broker_selection() -> None:
         argv = shlex.split(line)
         options = non_default_options(argv)
         covered_options |= options.keys()
+        # REPLACED holds the options that a resume command omits or sets itself.
         expected_options = {name: value for name, value in options.items() if name not in REPLACED}
 
         call = Call(program="krr", typed=parse(argv).typed)
@@ -65,4 +66,5 @@ def test_resume_command_keeps_all_options_except_the_broker_selection() -> None:
         assert resume_options.pop("until", None) == options.get("until")
         assert resume_options == expected_options
 
+    # The sample command lines must exercise a broad range of options.
     assert len(covered_options) > 50

@@ -49,6 +49,7 @@ def load_error(search_path: list[Path], cluster_type: str = "main", name: str | 
 
 
 def test_a_cluster_is_loaded_by_its_name_or_as_the_local_one(tmp_path: Path) -> None:
+    """VALID_FILE defines the clusters east and west, and sets west as the local cluster."""
     cluster = load("main", name="east", search_path=search_path_with_file(tmp_path, VALID_FILE))
     assert (cluster.name, cluster.zookeeper) == ("east", "z1:2181,z2:2181/kafka")
     assert (cluster.broker_list, cluster.path) == (("a:9092", "b:9092"), tmp_path / "main.yaml")
@@ -63,6 +64,8 @@ def test_first_directory_with_the_cluster_file_wins(tmp_path: Path) -> None:
     ]
     assert load("main", name="east", search_path=search_path).path == tmp_path / "a" / "main.yaml"
 
+
+def test_search_order_is_option_then_variable_then_home_then_etc() -> None:
     search_order = directories("/given", {"KAFKA_DISCOVERY_DIR": "/env", "HOME": "/h"})
     expected_order = ["/given", "/env", "/h/.kafka_discovery", "/etc/kafka_discovery"]
     assert list(map(str, search_order)) == expected_order
@@ -139,6 +142,7 @@ def test_duplicate_or_ignored_key_gets_a_warning(
     tmp_path: Path, text: str, expected_warning: str
 ) -> None:
     cluster = load("main", name="east", search_path=search_path_with_file(tmp_path, text))
+    # In every file, the last value of zookeeper is zk1. The last of two duplicates wins.
     assert cluster.zookeeper == "zk1"
     (warning,) = cluster.warnings
     assert warning.startswith(f"{tmp_path}/main.yaml: {expected_warning}")
@@ -161,6 +165,7 @@ def test_yaml_names_and_values_are_not_coerced(tmp_path: Path, name: str) -> Non
 def test_cluster_is_found_by_a_yaml_equivalent_name(
     tmp_path: Path, name_in_file: str, requested_name: str
 ) -> None:
+    """YAML reads 1.1 and 1.10 as the same number, and true and yes as the same boolean."""
     search_path = search_path_with_file(
         tmp_path, f"clusters: {{{name_in_file}: {CLUSTER_SETTINGS}}}\n"
     )
@@ -178,6 +183,7 @@ def test_an_ipv6_address_may_have_any_zone(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
 def test_common_encodings_and_line_endings_are_accepted(tmp_path: Path, encoding: str) -> None:
+    """Each variant of VALID_FILE must still yield its local cluster, west."""
     text = f"# für München – ours\n{VALID_FILE}".replace("\n", "\r\n")
     (tmp_path / "main.yml").write_bytes(text.encode(encoding))
     assert load("main", name=None, search_path=[tmp_path]).name == "west"
@@ -207,6 +213,7 @@ local_config: {cluster: east}
 
 @pytest.mark.parametrize("name", ["other", "../a/main", "", "main.yaml"])
 def test_unknown_cluster_type_lists_the_available_types(tmp_path: Path, name: str) -> None:
+    """The directory contains only main.yaml, so main is the only cluster type."""
     message = load_error(search_path_with_file(tmp_path / "a", VALID_FILE), cluster_type=name)
     advice = "Leave out .yaml" if name == "main.yaml" else "Check --cluster-type"
     assert f"no {name}.yaml in {tmp_path}/a; available cluster types: main. {advice}" in message
@@ -240,6 +247,7 @@ def test_inaccessible_config_path_is_an_error_and_not_skipped(
 
 
 def test_known_types_and_names_tolerate_missing_or_invalid_files(tmp_path: Path) -> None:
+    # Both files are named main.yaml. The valid one defines the clusters east and west.
     valid_path = search_path_with_file(tmp_path / "a", VALID_FILE)
     invalid_path = search_path_with_file(tmp_path / "b", "a: [")
     search_path = [tmp_path / "none", *valid_path, *invalid_path]
@@ -296,6 +304,7 @@ def test_valid_zookeeper_connect_string_is_accepted(tmp_path: Path, address: str
     assert cluster.label == cluster.zookeeper == address.strip()
     assert (cluster.path, cluster.broker_list) == (None, ())
 
+    # The same connect string is also accepted in a cluster file.
     search_path = search_path_with_file(
         tmp_path, cluster_yaml(f"{{zookeeper: '{address}', broker_list: []}}")
     )
@@ -331,6 +340,7 @@ def test_first_bootstrap_server_labels_the_cluster(tmp_path: Path, servers: str)
     assert cluster.bootstrap == (("k1", 9092), ("::1", 9093))
     assert (cluster.label, cluster.zookeeper) == ("k1:9092", "")
 
+    # A cluster file accepts the same servers, and its unrelated keys cause no warning.
     search_path = search_path_with_file(
         tmp_path, cluster_yaml(f"{{broker_list: '{servers}', {other_keys}}}")
     )
@@ -342,6 +352,7 @@ def test_first_bootstrap_server_labels_the_cluster(tmp_path: Path, servers: str)
 
 @pytest.mark.parametrize("numeric_host", ["5", "0x7f000001", "127.1", "017700000001", "10.0.0.010"])
 def test_ambiguous_numeric_host_is_rejected(tmp_path: Path, numeric_host: str) -> None:
+    """The resolver would read these as other IPv4 addresses, such as 127.0.0.1 for 127.1."""
     expected_error = (
         f"'{numeric_host}' is not a valid host: it would be interpreted as the address "
     )
@@ -376,12 +387,14 @@ def test_numeric_host_in_brackets_is_rejected() -> None:
 
 
 def test_unambiguous_host_with_digits_is_accepted() -> None:
+    """A leading zero means octal, but 01 and 007 have the same value in decimal."""
     for address in ("10.0.0.10", "127.0.0.01", "127.000.000.007", "5a", "kafka.5", "::1"):
         assert host(address) == usable_host(broker_id=7, host=address) == address
     assert of_bootstrap("127.0.0.01:9092").bootstrap == (("127.0.0.01", 9092),)
 
 
 def test_a_file_above_the_size_limit_is_refused(tmp_path: Path) -> None:
+    # Padded with a comment to exactly 1 MiB, the file still yields its local cluster, west.
     largest_file = VALID_FILE.ljust(2**20, "#")
     search_path = search_path_with_file(tmp_path, largest_file)
     assert load("main", name=None, search_path=search_path).name == "west"

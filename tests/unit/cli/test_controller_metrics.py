@@ -38,7 +38,9 @@ def controller_endpoints(
 
 def test_controller_metrics_are_not_read_from_a_brokers_address(tmp_path: Path) -> None:
     """Controller 8 shares a broker's host, so on the same port the broker would respond instead."""
+    # With KRaft, metrics are off by default.
     assert controller_endpoints(tmp_path) == {}
+    # Controller 7 has its own host, so it can be queried on the brokers' default port, 8778.
     assert controller_endpoints(tmp_path, "--metrics=jolokia") == {7: "Jolokia at 127.0.0.7:8778"}
     with_broker_port = controller_endpoints(
         tmp_path, "--metrics=jolokia", "--controller-metrics-port=8778"

@@ -142,6 +142,7 @@ def test_kafka_utils_tasks_are_loaded_unchanged(
     expected_pre_stop: list[str],
     expected_post_stop: list[str],
 ) -> None:
+    """TASK_MODULES has each module's source. The expected names are those of its task classes."""
     (task_directory / "deep").mkdir()
     for name, text in TASK_MODULES.items():
         (task_directory / f"{name}.py").write_text(text)
@@ -150,6 +151,8 @@ def test_kafka_utils_tasks_are_loaded_unchanged(
     assert [type(task).__name__ for task in tasks.pre_stop] == expected_pre_stop
     assert [type(task).__name__ for task in tasks.post_stop] == expected_post_stop
 
+    # The loaded task must run without raising.
     tasks.pre_stop[-1].run("n1")
+    # Only the class Before defines parse_args(), which returns its arguments unchanged.
     if expected_pre_stop[0] == "Before":
         assert tasks.pre_stop[0].args == shlex.split(arguments[0])

@@ -94,6 +94,7 @@ def test_a_healthy_cluster_passes_without_a_login_or_the_lock(registry: str) -> 
     assert report["controller"] == (5 if registry == KRAFT else 1)
     assert report["stop"] is None
     assert report["roll"] == {"running": False, "holder": None}
+    # Only the cluster was queried. No request went to a host over SSH.
     assert {kind for _, _, kind in world.requests} <= {"kafka", "ping", "zookeeper"}
 
 
@@ -105,11 +106,14 @@ def test_down_broker_is_detected_although_it_is_not_registered(registry: str) ->
 
     assert (report["status"], report["code"], report["down"]) == (3, "cluster-not-healthy", [4])
     assert codes(report["reasons"]) == ["broker-not-registered", "under-replicated"]
+    # Broker 4 has replicas of two partitions.
     assert report["partitions"]["under_replicated"] == 2
+    # --broker-ids asks whether broker 2 may be stopped as well.
     assert not report["stop"]["allowed"]
 
 
 def test_broker_known_only_from_broker_list_is_reported_missing() -> None:
+    """The cluster's brokers are n1 to n4, so only the fifth address has no broker."""
     addresses = tuple(f"n{node_id}:9092" for node_id in range(1, 6))
     assert health_report(make_world(), "--health", broker_list=addresses[:4])["healthy"]
     (reason,) = health_report(make_world(), "--health", broker_list=addresses)["reasons"]
@@ -130,6 +134,7 @@ def test_broker_known_only_from_broker_list_is_reported_missing() -> None:
 def test_health_reports_whether_nodes_may_be_stopped_together(
     ids: str, exit_code: int, reasons: list[str]
 ) -> None:
+    """Of brokers 1 to 4, those with adjacent ids share a partition. Nodes 5 to 7 are voters."""
     report = health_report(make_world(), "--health", "--broker-ids", ids)
 
     assert report["healthy"]
@@ -139,6 +144,7 @@ def test_health_reports_whether_nodes_may_be_stopped_together(
 
 @on_kraft_and_zookeeper
 def test_no_stop_is_allowed_while_a_roll_is_running(registry: str) -> None:
+    """Another run holds the lock. The cluster is healthy, but broker 1 may not be stopped."""
     world = make_world(registry, is_rolling=True)
     assert health_report(world, "--health")["status"] == 0
     report = health_report(world, "--health", "--broker-ids", "1")
@@ -177,6 +183,7 @@ def test_wait_healthy_requires_all_healthy_checks_after_a_broker_returns(registr
     assert report["status"] == 0
     assert 4 in [node["id"] for node in report["nodes"]]
 
+    # HEALTHY_STREAK_S is the duration of the 12 default checks. Allow 20 s for broker 4 to start.
     min_wait_s = launch_delay_s + HEALTHY_STREAK_S
     assert min_wait_s < world.clock.now() - started_at < min_wait_s + 20
 
@@ -198,6 +205,7 @@ def test_a_cluster_that_does_not_respond_is_unhealthy_and_is_waited_for(registry
     report = health_report(world, "--health")
 
     assert (report["status"], report["nodes"]) == (3, [])
+    # This can succeed only by waiting until the outage of 100 s is over.
     assert health_report(world, "--wait-healthy")["status"] == 0
 
 
@@ -218,11 +226,13 @@ def test_quiet_prints_only_problems() -> None:
             build_setup_for(world, "--health"), as_json=False, report=report, clock=world.clock
         )
     )
+    # The lines are the fenced broker, its under-replicated partitions and the outcome.
     assert len(console.errors) == len(console.lines) == 3
     assert "broker 4 is fenced" in console.lines[0]
 
 
 def test_lock_holder_query_does_not_create_the_offsets_topic() -> None:
+    """A FindCoordinator request would make Kafka create __consumer_offsets."""
     with FakeKafka(FakeState(brokers=(Broker(1, "127.0.0.1"),))) as node:
         client = KafkaClient(KafkaAccess(), Clock())
         kraft = Kraft([node.address], client, Clock(), timeout=1.0, is_read_only=True)
@@ -255,6 +265,10 @@ def test_options_without_effect_are_refused(
 
 
 def test_the_options_of_a_roll_in_the_cluster_file_are_ignored(tmp_path: Path) -> None:
+    """A roll would write files, prompt or fail with these options.
+
+    Only isr-grace has an effect, and only with --wait-healthy.
+    """
     options = {name: str(tmp_path / f"{name}.prom") for name in ("report", "metrics-file")}
     options |= {"notify": "false", "task": "missing", "until": "2001-01-01T00:00:00Z"}
     options |= {"ask-sudo-password": "true", "ask-ssh-password": "true", "isr-grace": "60"}
@@ -295,6 +309,8 @@ def test_a_loading_group_coordinator_is_not_healthy() -> None:
     real_state = world.registry.state
 
     def state_with_loading_coordinator(restarted=(), timeout=None):
+        # Only the brokers passed as `restarted` are checked for loading, so --health must pass
+        # some.
         return replace(real_state(restarted, timeout), loading=(3,) if restarted else ())
 
     world.registry.state = state_with_loading_coordinator
@@ -344,6 +360,7 @@ def world_with_partitions(partitions_at, registry=KRAFT):
     ids=["offline", "under min ISR", "at min ISR"],
 )
 def test_an_accepted_partition_must_keep_min_isr(mode, partition, reasons):
+    """--accept-out-of-sync tolerates lagging replicas only down to min ISR, which is 2 here."""
     world = world_with_partitions(lambda _elapsed_s: [partition])
     options = [mode, "--accept-out-of-sync=orders"]
     if mode == "--wait-healthy":
@@ -366,6 +383,10 @@ def test_an_accepted_partition_must_keep_min_isr(mode, partition, reasons):
 def test_missing_broker_still_counts_as_down_if_its_topic_is_accepted(
     options, reasons, is_called_safe
 ):
+    """Without broker 9, the partition is at its min ISR of 2, so it needs brokers 1 and 2.
+
+    --allow-downtime permits the stop, but the outcome must not describe that stop as safe.
+    """
     partition = BackgroundPartition("orders", assigned=(1, 2, 9))  # broker 9 is not in the cluster
     world = world_with_partitions(lambda _elapsed_s: [partition], registry=ZOOKEEPER)
 
@@ -379,6 +400,7 @@ def test_missing_broker_still_counts_as_down_if_its_topic_is_accepted(
 
 @pytest.mark.parametrize(("broker_id", "is_harmless"), [("3", True), ("2", False)])
 def test_offline_replicas_are_named_and_their_broker_can_be_stopped(broker_id, is_harmless):
+    """Broker 3's replica is already offline, so stopping broker 3 does no further harm."""
     world = world_with_partitions(
         lambda _elapsed_s: [PartitionOnFailedDisk("orders", assigned=(1, 2, 3), out_of_sync=(3,))]
     )
@@ -392,6 +414,7 @@ def test_offline_replicas_are_named_and_their_broker_can_be_stopped(broker_id, i
 def test_wait_outlasts_a_brief_isr_shrink_before_the_stop(grace, max_wait_s):
     """The ISR shrinks during the last check. Without a grace period, the checks start over."""
 
+    # The 12 default checks are 10 s apart, so the last is at 110 s. Starting over adds 120 s.
     def partitions_at(elapsed_s):
         out_of_sync = (3,) if 108 < elapsed_s < 118 else ()
         return [BackgroundPartition("orders", assigned=(1, 2, 3), out_of_sync=out_of_sync)]
@@ -410,6 +433,7 @@ def test_a_single_gc_pause_does_not_restart_the_wait():
     world.clock.call_later(49.9, lambda: world.servers[1].freeze(seconds=6.0))
 
     assert health_report(world, "--wait-healthy", "--broker-ids", "1")["status"] == 0
+    # Starting the healthy checks over would have exceeded this limit.
     assert world.clock.now() - world.created < MAX_UNDISTURBED_WAIT_S
 
 
@@ -417,10 +441,12 @@ def test_a_single_gc_pause_does_not_restart_the_wait():
 def test_the_wait_does_not_retry_a_stop_that_can_never_be_safe(ids):
     world = make_world()
     assert health_report(world, "--wait-healthy", "--broker-ids", ids)["status"] == 3
+    # The command exits right after its healthy checks, without waiting for the time limit.
     assert world.clock.now() - world.created < MAX_UNDISTURBED_WAIT_S
 
 
 def test_the_wait_for_a_safe_stop_ends_at_the_limit():
+    """Broker 3 never rejoins the ISR, so stopping broker 1 would always violate min ISR."""
     world = world_with_partitions(
         lambda _elapsed_s: [BackgroundPartition("orders", assigned=(1, 2, 3), out_of_sync=(3,))]
     )

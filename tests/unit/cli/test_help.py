@@ -32,12 +32,14 @@ def test_help_search_finds_all_matching_entries(
 ) -> None:
     text = search_help(search_term, capsys)
     assert [entry for entry in expected_entries if entry not in text] == []
+    # The first screen of the help, which contains these two strings, is not printed.
     assert "--help-all" not in text
     assert "examples:" not in text
 
 
 def test_help_search_omits_unrelated_entries(capsys: pytest.CaptureFixture[str]) -> None:
     assert len(search_help("canary", capsys).splitlines()) < 20
+    # The term must not match in the middle of a word.
     assert "brackets" not in search_help("rack", capsys)
 
 

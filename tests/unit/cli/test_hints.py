@@ -111,6 +111,7 @@ def test_error_about_an_address_does_not_quote_its_password(option):
     ("value", "waits"), [("continue", False), ("go-on", False), ("wait", True)]
 )
 def test_during_reassignment_accepts_continue(value, waits):
+    """The value go-on is a synonym of continue."""
     argv = [*CLUSTER_OPTIONS, "--during-reassignment", value]
     setup = make_setup(parse(argv), argv, environ={}, ask=None, report=Report(CapturedOutput()))
     assert setup.availability.waits_for_reassignments is waits
@@ -150,6 +151,7 @@ def read_properties(tmp_path, text):
     ],
 )
 def test_non_client_properties_file_gets_a_warning(tmp_path, text, warning_count):
+    """The first two files configure a broker and Log4j. The last two configure a client."""
     assert len(read_properties(tmp_path, text).warnings) == warning_count
 
 
@@ -159,6 +161,7 @@ def test_a_missing_jaas_setting_is_reported_as_missing(tmp_path):
 
 
 def test_a_bcfks_store_is_unsupported(tmp_path):
+    # Any readable file serves as the store here.
     store = "ssl.truststore.type=BCFKS\nssl.truststore.location=/etc/hosts\n"
     with pytest.raises(UsageError) as raised:
         read_properties(tmp_path, f"security.protocol=SSL\n{store}")
@@ -175,4 +178,5 @@ def test_a_health_check_loads_no_library_that_it_does_not_use():
         server = "{}:{}".format(*cluster.nodes[1].address)
         command = [sys.executable, "-c", program, "--bootstrap-server", server, "--health"]
         process = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    # The program prints the exit code and the unneeded libraries that were imported.
     assert process.stdout.splitlines()[-1] == "0 []", process.stdout + process.stderr

@@ -60,8 +60,10 @@ def test_three_metrics_sources_share_eight_help_entries_but_have_separate_values
     parser = make_parser()
     options = [option for group in manual.groups(parser) for option in group.options]
     shared_entries = [option.names for option in options if "--jolokia-" in " ".join(option.names)]
+    # Each entry lists the JMXProxy, Jolokia and Prometheus forms of one option.
     assert [len(names) for names in shared_entries] == [3] * 8
 
+    # Setting Jolokia's port leaves the other two ports at their defaults.
     namespace = parser.parse_args(["--jolokia-port", "7771"])
     assert (namespace.jmxproxy_port, namespace.jolokia_port, namespace.prometheus_port) == (
         9090,
@@ -73,23 +75,28 @@ def test_three_metrics_sources_share_eight_help_entries_but_have_separate_values
 def test_every_epilog_section_has_a_heading() -> None:
     titles = [section.title for section in manual.sections(make_parser())]
     assert {"signals", "exit codes", "files", "environment", "examples"} <= set(titles)
+    # The sections also keep their text. These samples are an exit code and two variables.
     lines = "".join(section.lines for section in manual.sections(make_parser()))
     assert "128+n  stopped by signal n" in lines
     assert "NO_COLOR, TERM=dumb" in lines
 
 
 def test_an_option_is_shown_with_its_value_or_its_choices() -> None:
+    """The sample parser has --number with a value, --kind with choices, and a plain --flag."""
     (group,) = manual.groups(PARSER_WITH_MARKUP)
     options = group.options
     forms = [", ".join(option.forms) for option in options]
 
     assert forms == ["-h, --help", "-n N, --number N", "--kind {a,b}", "--flag"]
+    # In help texts, the placeholders %(default)s, %% and %(prog)s are expanded.
     assert options[1].meaning == "how *many* (default: 3)"
     assert options[3].meaning == "100% sure of `tricky-tool`"
 
 
 def test_man_page_escapes_roff_syntax() -> None:
+    """The sample parser's help has leading dots, backslashes and quotes, which roff interprets."""
     lines = manual.roff(PARSER_WITH_MARKUP).splitlines()
+    # A line that begins with . or ' is a macro. Only the generator's own macros may appear.
     macros = {line.split()[0] for line in lines if line.startswith((".", "'"))}
 
     assert macros == {".TH", ".SH", ".SS", ".TP", ".PP", ".nf", ".fi", ".nh", ".ad"}
@@ -99,11 +106,13 @@ def test_man_page_escapes_roff_syntax() -> None:
 
 
 def test_the_description_keeps_its_paragraphs_and_its_list() -> None:
+    """Wrapped lines are joined, and each list item becomes a roff paragraph (.PP)."""
     text = strip_roff(manual.roff(PARSER_WITH_MARKUP))
     assert "What it is for:\n.PP\n- one thing, and more\n.PP\n- another\n.SH" in text
 
 
 def test_options_reference_escapes_rst_markup() -> None:
+    """The sample parser's help texts contain asterisks, a backslash and backticks."""
     rst_page = manual.rst(PARSER_WITH_MARKUP)
     assert r"    how \*many\* (default: 3)" in rst_page
     assert r"    .hidden files, and C:\\temp" in rst_page

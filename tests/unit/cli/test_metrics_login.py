@@ -70,6 +70,7 @@ class RefusingTransport(RecordingTransport):
 
 
 def test_concurrent_refusals_are_not_treated_as_a_broken_ssh_connection() -> None:
+    """Paramiko reports the refusal to only one waiting thread, but all four must detect it."""
     transport: Any = RefusingTransport()
     host: Any = SimpleNamespace(connect_unless_refused=lambda: SshSession(transport, Links(), "n1"))
     tunnel = Tunnel(host)
@@ -103,6 +104,7 @@ class FlakyLoginHost(SshHost):
 def test_failed_ssh_login_is_retried_only_after_the_cool_down(
     cool_down_s: float, later_error: str, expected_logins: int
 ) -> None:
+    """Only the first login fails. refusal() returns the login error, or "" after a success."""
     host = FlakyLoginHost(cool_down_s)
     assert [host.refusal() for _ in range(3)] == ["the host hung up", later_error, later_error]
     assert host.logins == expected_logins
@@ -166,13 +168,16 @@ def test_metrics_password_is_sent_only_after_a_successful_ssh_login(
     with listening(serve) as port:
         options = options.replace("PORT", str(port))
 
+        # While the SSH login fails, the host's identity is unverified.
         reading = read_metrics(FakeSshHost(refusal=UNKNOWN_HOST_KEY), tmp_path, options)
         nothing_was_sent = not requests
         blames_ssh = f"SSH login to its host failed: {UNKNOWN_HOST_KEY}" in reading.reason
         assert nothing_was_sent == needs_ssh_login
         assert blames_ssh == needs_ssh_login
+        # A withheld request must not be mistaken for a refused connection.
         assert not reading.is_refused
 
+        # Once the SSH login succeeds, the request is sent in every case.
         read_metrics(FakeSshHost(), tmp_path, options)
         assert requests
 
@@ -182,11 +187,14 @@ def test_metrics_credentials_are_sent_through_the_ssh_tunnel(tmp_path: Path) -> 
     reading = read_metrics(host, tmp_path, "--metrics-over-ssh --jolokia-user=me")
 
     assert b"Authorization" in host.transport.request
+    # The fake host sends no response, so the advice suggests curl through its SSH command.
     assert "Try: ssh -F mine n1 'curl -i http://localhost:" in reading.advice
 
 
 def test_metrics_credentials_need_a_tunnel_if_ssh_host_is_unrelated(tmp_path: Path) -> None:
+    """A login to broker-{id} does not verify the advertised host, which gets the password."""
     options = "--ssh-host=broker-{id} --jolokia-user=me"
     with pytest.raises(UsageError, match="add --metrics-over-ssh, or use {host} in"):
         read_metrics(FakeSshHost(), tmp_path, options)
+    # With a tunnel, the options are accepted. The read fails only because the fake never responds.
     assert read_metrics(FakeSshHost(), tmp_path, f"{options} --metrics-over-ssh").reason

@@ -56,6 +56,7 @@ def test_yml_file_is_used_only_if_no_directory_has_a_yaml_file(tmp_path: Path) -
 def test_cluster_is_found_by_its_yaml_coerced_name(
     tmp_path: Path, name_in_file: str, requested_name: str
 ) -> None:
+    """YAML reads 1.10 as the number 1.1, and 010 as octal for 8."""
     # The address may be prefixed with any listener name.
     text = CLUSTER_FILE.format(name=name_in_file, server="ssl.internal://k1:9092")
     (tmp_path / "main.yaml").write_text(text)
@@ -74,6 +75,7 @@ def test_tasks_see_their_own_variables_and_a_password_may_be_empty() -> None:
     secrets = Secrets(environ, ask=None)
 
     assert secrets.need("JOLOKIA_PASSWORD", "password").reveal() == ""
+    # Secrets removes the password from the environment, and leaves the task's variable.
     assert environ == task_variables
 
 
@@ -83,6 +85,7 @@ def test_a_number_may_be_written_as_yaml_allows(text: str, number: int) -> None:
 
 
 def test_unparsed_task_args_are_both_a_list_and_a_namespace(task_directory: Path) -> None:
+    """A task without parse_args() may use its arguments as either type."""
     task_class = "class T(PreStopTask):\n    def run(self, host): ..."
     text = f"from kafka_rolling_restart.task import *\n{task_class}"
     (task,) = load_task_source(task_directory, text).pre_stop
@@ -94,9 +97,11 @@ def test_unparsed_task_args_are_both_a_list_and_a_namespace(task_directory: Path
 
 
 def test_imported_base_tasks_are_not_run(task_directory: Path) -> None:
+    """The module imports two pre-stop tasks, but defines only the post-stop task Patch."""
     (task_directory / "shared_tasks.py").write_text(textwrap.dedent(BASE_TASKS_SOURCE))
     tasks = load_task_source(task_directory, PATCH_TASK_SOURCE)
 
     assert tasks.pre_stop == []
     assert [type(task).__name__ for task in tasks.post_stop] == ["Patch"]
+    # Patch.parse_args() sets this attribute on the result of the inherited method.
     assert tasks.post_stop[0].args.to == "latest"

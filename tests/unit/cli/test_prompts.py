@@ -73,6 +73,7 @@ def shell() -> Iterator[Shell]:
 
 
 def test_prompt_does_not_block_in_read_before_input_is_ready() -> None:
+    """In this script, a read before any input returns "read too early", which means no."""
     shell = Shell(DETECT_EARLY_READ_SCRIPT)
     shell.type(f"{START}\n")
     shell.wait_for("Go on? [y/N] ")
@@ -111,6 +112,7 @@ def test_closed_terminal_is_neither_yes_nor_no() -> None:
 
 
 def test_prompt_gives_up_when_the_maintenance_window_ends() -> None:
+    """The script's window has already ended, so the prompt returns False without a reply."""
     shell = Shell(EXPIRED_WINDOW_SCRIPT)
     shell.type(f"{START}\n")
     shell.wait_for("False")
@@ -132,6 +134,7 @@ def test_prompt_is_shown_again_after_a_suspension(shell: Shell) -> None:
 
 
 def test_after_a_suspension_a_password_stays_hidden() -> None:
+    """The script prompts for a password, with "Go on? [y/N]" as the text of the prompt."""
     shell = Shell(PASSWORD_PROMPT_SCRIPT)
     shell.type(f"{START}\n")
     shell.wait_for("Go on? [y/N]")

@@ -36,6 +36,7 @@ BROKER_1 = Broker(1, "n1", port=9092)
 
 @pytest.mark.parametrize("value", ["a b", "it's\n\ttwo\\n lines", "\x1b[31m%s\\0123\r", "\u00a0"])
 def test_quoted_value_is_one_line_and_survives_the_shell(value: str) -> None:
+    # A no-break space is kept as it is, although Python does not consider it printable.
     assert quoted(value).isprintable() or value == "\u00a0"
     for shell in ("sh", "bash"):
         line = f"printf '%s|' {quoted(value)}"
@@ -61,6 +62,7 @@ def test_multiline_start_command_is_shown_as_one_line() -> None:
 def test_resume_command_turns_an_until_date_into_a_time_of_day(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """The window is over (0 s left), so its date would be in the past for a resumed run."""
     monkeypatch.setenv("TZ", "Europe/Berlin")
     tzset()
     try:
@@ -120,6 +122,7 @@ def test_resume_command_has_the_remaining_canary_count() -> None:
     world = SingleRestartWorld()
     assert world.run().exit_code == 0  # restarts one broker, which counts as a canary
 
+    # Reduce the resume command to its canary count.
     world.roll.resume = lambda _ids, pace: str(pace.canary)
     for canary, expected_remaining in ((3, "2"), (0, "0")):
         world.roll.pace = Pace(canary=canary)
@@ -132,6 +135,7 @@ def test_time_spent_waiting_for_the_operator_is_not_in_the_estimate() -> None:
     progress = Progress(
         now=0, began=0, records=(restarted_record, *pending_records), rolling_since=0.0
     )
+    # `held` lists the start and end of each wait for the operator.
     progress_with_one_hour_wait = replace(progress, held=((110.0, 3710.0),))
 
     assert progress_with_one_hour_wait.left_s(now=3720.0) == progress.left_s(now=120.0)
@@ -162,6 +166,7 @@ def test_leftover_stop_command_of_an_earlier_run_blocks_all_stops(
             uses_exporters=uses_exporters,
         )
     )
+    # The first run gives up on the stop command, which keeps running on the host.
     assert world.run_cli().exit_code == 5
     assert "[stop-still-at-work]" in world.output
 
@@ -190,6 +195,7 @@ def test_finalise_advice_includes_the_command_config() -> None:
     world.roll.settings = replace(world.roll.settings, command_config="/etc/a b")
 
     report_how_to_finalise(world.roll)
+    # The advice is a kafka-features.sh command, and n1:9001 is the address of broker 1.
     assert "n1:9001 --command-config '/etc/a b' upgrade" in world.console.lines[-1]
     assert "fenced" not in world.console.lines[-1]
 
@@ -204,6 +210,7 @@ def test_finalise_advice_lists_fenced_brokers_to_upgrade_first() -> None:
 
 
 def test_finalise_advice_is_given_if_the_cluster_state_is_unreadable() -> None:
+    """The upgraded broker supports metadata.version 27, and the cluster is still on 25."""
     world = make_upgraded_world(upgraded_ids=[1])
     world.registry.state = raising(RegistryUnavailable("no answer"))
     report_how_to_finalise(world.make_roll())

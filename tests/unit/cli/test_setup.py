@@ -28,6 +28,7 @@ def test_future_until_gets_no_warning_and_past_until_is_rejected() -> None:
 
 
 def test_metrics_without_credentials_allow_an_unrelated_ssh_host() -> None:
+    """--ssh-host needs {host} only to verify the host that receives a metrics password."""
     assert setup_warnings("--ssh-host", "broker-{id}", "--metrics", "jolokia") == []
 
 
