@@ -78,6 +78,7 @@ ANONYMOUS_VOLUME = Mount("volume", DATA_DIR, "/var/lib/volumes/4f", "4f" * 32)
 def test_stop_timeout_comes_from_the_command_or_the_container(
     command: str, container_timeout: float | None, expected_timeout: float | None
 ) -> None:
+    """The engine's default is 10 s. None means that no kill is known to follow."""
     assert engine_timeout_s(engine_calls(command), container_timeout) == expected_timeout
 
 
@@ -91,6 +92,7 @@ def test_stop_timeout_comes_from_the_command_or_the_container(
     ],
 )
 def test_the_engine_keeps_its_global_options(command: str, engine: str) -> None:
+    """The result is empty if the command calls no engine, or depends on a shell variable."""
     assert engine_command(command) == engine
 
 
@@ -185,6 +187,7 @@ def test_the_engine_keeps_its_global_options(command: str, engine: str) -> None:
 def test_commands_that_lose_the_containers_data_are_detected(
     stop: str, start: str, mount: Mount | None, is_lost: bool
 ) -> None:
+    """The data is in /tmp/kafka-logs. Without a mount there, it is lost with the container."""
     container = Container("k", mounts=(mount,) if mount else ())
     reason = loss_reason(container, DATA_DIR, engine_calls(stop), engine_calls(start))
     assert bool(reason) == is_lost
@@ -207,6 +210,11 @@ def test_commands_that_lose_the_containers_data_are_detected(
 def test_container_exit_code_shows_whether_the_shutdown_was_clean(
     lines: list[str], is_jvm_first: bool, is_killed: bool, was_clean: bool
 ) -> None:
+    """Exit code 143 means SIGTERM, and 137 means SIGKILL.
+
+    The code describes Kafka's shutdown only if the JVM is the container's first process. Otherwise,
+    ``was_clean`` is None (unknown).
+    """
     result = judge_exit(query_output(lines), is_jvm_first)
     assert bool(result.killed_by) == is_killed
     assert result.was_clean == was_clean
@@ -271,6 +279,7 @@ def host_of(shell: FakeShell) -> Host:
 def test_the_shorter_of_unit_and_container_timeout_applies(
     container_timeout: int, expected_timeout: int
 ) -> None:
+    """The unit allows 330 s. A container without its own timeout gets podman's default, 10 s."""
     assert (
         quadlet_host(timeout=container_timeout).preflight(jvm=None).stop_timeout_s
         == expected_timeout
@@ -284,11 +293,13 @@ def test_the_shorter_of_unit_and_container_timeout_applies(
 def test_only_data_outside_a_volume_gets_a_warning(
     mounts: list[object], expected_codes: list[str]
 ) -> None:
+    """The unit's stop command removes the container. Only `DATA_MOUNT` covers the data."""
     warnings = quadlet_host(mounts=mounts).preflight(jvm=None).warnings
     assert [warning.code for warning in warnings] == expected_codes
 
 
 def test_a_unit_that_removes_the_container_before_its_start_gets_a_warning() -> None:
+    """By default, the data is not on a volume, so `compose down` deletes it."""
     commands = [
         "ExecStop podman compose stop",
         "ExecStartPre podman compose down",
@@ -311,6 +322,10 @@ def test_a_unit_that_removes_the_container_before_its_start_gets_a_warning() -> 
 def test_the_configuration_is_checked_or_reported_as_unchecked(
     changes: dict[str, bool], is_checked: bool
 ) -> None:
+    """The container's configuration is invalid, so every check that runs reports it as broken.
+
+    The check needs the engine, spare memory, and a properties file that is mounted from the host.
+    """
     host = quadlet_host(**changes)
     host.preflight(jvm=None)
     configuration = host.read_configuration(jvm=None)
@@ -320,6 +335,7 @@ def test_the_configuration_is_checked_or_reported_as_unchecked(
 
 
 def test_without_the_engine_the_plan_lists_what_was_not_checked() -> None:
+    """The container cannot be inspected: podman's default 10 s applies, and no exit is known."""
     host = quadlet_host(is_engine_allowed=False)
     readiness = host.preflight(jvm=None)
 
@@ -332,6 +348,7 @@ def test_without_the_engine_the_plan_lists_what_was_not_checked() -> None:
 def test_the_exit_code_is_not_read_over_the_last_open_connection(
     has_spare_connection: bool,
 ) -> None:
+    """The last connection is reserved for the start command."""
     shell = quadlet_shell()
     host = host_of(shell)
     host.preflight(jvm=None)
@@ -348,6 +365,7 @@ def test_the_exit_code_is_not_read_over_the_last_open_connection(
 def test_data_in_a_container_that_a_script_starts_gets_a_warning(
     mounts: list[dict[str, str]], expected_codes: list[str]
 ) -> None:
+    """The unit shows no engine commands, so the tool assumes that the container is replaced."""
     warnings = quadlet_host(commands=(), mounts=mounts).preflight(jvm=None).warnings
     assert [warning.code for warning in warnings] == expected_codes
 
@@ -358,6 +376,7 @@ def test_data_in_a_container_that_a_script_starts_gets_a_warning(
 def test_volumes_are_listed_as_unchecked_if_the_host_hides_the_process(
     stop: str, is_listed: bool
 ) -> None:
+    """Without a visible process, only the stop command can reveal that there is a container."""
     queries = Queries(FakeShell({}), Clock())  # type: ignore[arg-type]
     container = NodeContainer(queries, stop, "/opt/kafka/start.sh")
     container.inspect(HostProcess(Presence.UNKNOWN), None)
@@ -390,6 +409,7 @@ ALLOWING_SUDO = '[ "$2" = -l ] && exit; shift; exec "$@"'
 
 
 def test_the_container_is_found_by_an_ancestor_of_the_node(tmp_path: Path, node_pid: int) -> None:
+    """podman lists this test process, the node's parent, as the first process of "kafka"."""
     listing = f"7 {inspect_json(name='other')}\n{os.getpid()} {inspect_json()}"
     podman = f"case $1 in ps) echo 4e 4f ;; container) echo '{listing}' ;; esac"
     output = query_with_fakes(
@@ -421,6 +441,7 @@ def test_nothing_runs_in_the_container_of_a_process_that_has_exited(node_pid: in
 def test_mounted_file_that_only_the_login_can_read_is_not_passed_on(
     tmp_path: Path, mode: int, is_read: bool
 ) -> None:
+    """The login (4242) is not the node's user (4243), so the file must be world-readable."""
     file = tmp_path / "server.properties"
     file.write_text("private")
     file.chmod(mode)
@@ -436,6 +457,7 @@ def test_the_engine_is_not_run_unless_sudo_lists_it(tmp_path: Path, node_pid: in
         tmp_path, {"podman": "", "sudo": "exit 1"}, "container", "podman", node_pid
     )
     assert parse(output) == [("engine", "podman")]
+    # Both fakes log their calls here. Only the permission check ran, and podman did not.
     assert (tmp_path / "calls").read_text() == "sudo -n -l\n"
 
 
@@ -443,6 +465,7 @@ def test_the_engine_is_not_run_unless_sudo_lists_it(tmp_path: Path, node_pid: in
 def test_a_login_in_the_docker_group_needs_no_sudo(
     tmp_path: Path, node_pid: int, is_in_group: bool
 ) -> None:
+    """A writable docker.sock stands in for membership in the docker group."""
     if is_in_group:
         (tmp_path / "docker.sock").touch()
     docker = f"case $1 in ps) echo 4f ;; container) echo '{node_pid} {inspect_json()}' ;; esac"
@@ -467,6 +490,7 @@ def query_unit(directory: Path, commands: dict[str, str]) -> str:
 
 
 def test_the_arguments_of_a_unit_stay_on_the_host(tmp_path: Path) -> None:
+    """Arguments may hold secrets, so the response has only verbs and the relevant options."""
     commands = {
         "ExecStartPre": "compose down -v",
         "ExecStart": f"run --rm -e PASSWORD={SECRET} -e {SECRET} -t {SECRET} kafka",
@@ -502,6 +526,7 @@ def host_with_unit(directory: Path, commands: dict[str, str], **changes: object)
 def test_compose_in_the_foreground_stops_with_the_containers_timeout(
     tmp_path: Path, commands: dict[str, str], container_timeout: int | None, expected_timeout: int
 ) -> None:
+    """Compose's default timeout is 10 s. If no engine timeout applies, the unit's 330 s does."""
     host = host_with_unit(tmp_path, commands, timeout=container_timeout)
     assert host.preflight(jvm=None).stop_timeout_s == expected_timeout
 

@@ -16,12 +16,13 @@ from tests.support.local.query_script import run_query
         # The numbers are the total, free and available blocks.
         ("1000 60 60", False),
         ("1000 50 50", True),
-        ("1000 90 40", True),  # the rest is reserved for root
+        ("1000 90 40", True),  # 50 of the 90 free blocks are reserved for root
         ("0 0 0", False),
         ("? ? ?", False),
     ],
 )
 def test_a_nearly_full_file_system_gets_a_warning(blocks: str, is_warned: bool) -> None:
+    """The warning starts at 95% usage."""
     disks = parse_disk_space(f"blocks 4096 {blocks} ./data\nend")
     codes = [warning.code for warning in find_full_disks(disks)]
     assert codes == (["disk-nearly-full"] if is_warned else [])

@@ -262,6 +262,7 @@ def test_simulated_guard_matches_the_real_guard(
     machine: Machine,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """Both guards must start the node equally often after the same steps of a run."""
     monkeypatch.setattr(guard_module, "ENDS_S", 60.0)
     set_script_constant(monkeypatch, "CHECKS_AFTER_TASK", old=40, new=2)
     host = machine if is_real else SimulatedMachine()
@@ -332,6 +333,7 @@ def test_guard_also_starts_other_nodes_that_the_stop_took_down(machine: Machine)
     machine.stop_neighbour()
     machine.stop()
     guard.close()
+    # One start is the node's, and one is the neighbour's. The wait fails on a timeout.
     wait_until(lambda: machine.starts >= 2)
 
 
@@ -402,6 +404,7 @@ def wait_for_guard_exit(machine: Machine) -> None:
 def test_stopped_node_is_started_once_when_heartbeats_stop(
     machine: Machine, is_network_cut: bool
 ) -> None:
+    """A killed run closes its connection. After a network cut, the connection stays silent."""
     guard = armed_guard(machine)
     if not is_network_cut:
         guard.close()
@@ -469,6 +472,7 @@ def test_only_the_newer_of_two_orphaned_guards_starts_the_node(
     newer_guard = armed_guard(machine)
     newer_guard.close()
     older_guard.close()
+    # The older guard exits by itself, without starting the node.
     assert machine.sessions[0].program.wait(TIMEOUT_S) == 0
     assert machine.starts == 0
 
@@ -497,6 +501,7 @@ def test_node_without_a_known_pid_is_started_once(machine: Machine) -> None:
 def test_resting_guard_survives_the_login_shell_timeout(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """With TMOUT=1, bash gives up reading after 1 s. The disarmed guard must outlast that."""
     monkeypatch.setenv("TMOUT", "1")
     monkeypatch.setattr(
         guard_module, "COMMAND", replace_once(guard_module.COMMAND, "sh -c", "bash -c")
@@ -551,6 +556,7 @@ def test_process_of_another_user_is_not_taken_for_the_node(machine: Machine) -> 
 
 
 def test_heartbeat_is_never_sent_after_rest() -> None:
+    """A heartbeat repeats the `watch` line, so a late one would arm the guard again."""
     sent_lines: list[str] = []
 
     class SlowSession:
@@ -570,10 +576,16 @@ def test_heartbeat_is_never_sent_after_rest() -> None:
     guard.send_heartbeat()
     wait_until(lambda: len(sent_lines) == 3)
     guard.send_heartbeat()
+    # The format is "watch PID LIMIT", and the limit is raised to its minimum of 600 s.
     assert sent_lines == ["watch 1 600", "watch 1 600", "rest"]
 
 
 def test_responsive_guard_is_kept_and_unresponsive_guard_is_replaced() -> None:
+    """`post` launches a guard, or probes an existing one with a new `task` line.
+
+    The lines are "watch PID EXIT_LIMIT" and "task PID EXIT_LIMIT SEQUENCE TASK_LIMIT". The exit
+    limit is raised to its minimum of 600 s.
+    """
     sent_lines: list[str] = []
     # Whether each expected response arrives. The fifth is lost, so the guard is replaced.
     responses = [True, True, True, True, False, True, False]
@@ -682,6 +694,7 @@ def test_guard_that_cannot_be_launched_is_a_problem() -> None:
     guard.send_heartbeat()
     assert guard.problem == "no more sessions"
     assert not guard.has_acted()
+    # No guard could start the node, so allowing tasks and disarming both succeed.
     assert guard.allow_tasks()
     assert guard.rest()
 
@@ -720,4 +733,5 @@ def test_program_that_reuses_the_pid_after_a_boot_is_not_the_node(
     program.wait()
     guard.close()
     wait_for_guard_exit(machine)
+    # Each restart logs one line. A node that the guard has never seen is restarted only once.
     assert start_log.read_text() == "\n"

@@ -27,6 +27,7 @@ NOT_FOUND = "sudo: /opt/get-token: command not found"
 def test_preflight_problems_mask_the_command(
     hook: str, responses: dict[str, tuple[int, str]], expected_code: str
 ) -> None:
+    """Every hook runs /opt/get-token with a --token value that contains "sesame"."""
     commands = ("service kafka stop", "service kafka start")
     host = Host(FakeShell(responses), *commands, while_stopped={"--before-stop": hook})
     problems = host.preflight(jvm=None).problems

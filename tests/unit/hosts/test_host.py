@@ -78,6 +78,7 @@ def make_host(shell: FakeShell, stop: str = "service kafka stop") -> Host:
 def test_process_is_visible_only_if_it_is_a_live_java_of_matching_age(
     response: str | None, is_visible: bool
 ) -> None:
+    """`JVM` has PID 77 and an uptime of 500 s. The process's age may differ by up to 30 s."""
     shell = FakeShell({PROCESS_QUERY: (127, "") if response is None else (0, response)})
     host = make_host(shell)
     readiness = host.preflight(JVM)
@@ -90,7 +91,10 @@ def test_process_is_visible_only_if_it_is_a_live_java_of_matching_age(
 
 @pytest.mark.parametrize("has_tasks", [False, True])
 def test_preflight_detects_a_broken_configuration_and_changed_files(has_tasks: bool) -> None:
-    """With tasks, a broken configuration is only a warning, because a task may correct it."""
+    """With tasks, a broken configuration is only a warning, because a task may correct it.
+
+    The host's clock is at 1764036000, so /etc/x changed 1 s ago, long after the process started.
+    """
     rejection = "check_broken Invalid value x for configuration y: z"
     responses = {
         PROCESS_QUERY: (0, process_response(age_s=503)),
@@ -122,6 +126,7 @@ def test_preflight_detects_a_broken_configuration_and_changed_files(has_tasks: b
 
 
 def test_configuration_check_without_a_response_is_inconclusive() -> None:
+    """The fake host responds to the process query, but fails the configuration query."""
     host = make_host(FakeShell({PROCESS_QUERY: (0, process_response(age_s=503))}))
     assert "inconclusive" in host.preflight(JVM).unchecked[0].reason
 
@@ -143,6 +148,7 @@ UNREADABLE_PROCESS = process_response(age_s=None).replace("\nend", "\nunread 77\
 
 
 def test_incomplete_process_response_is_an_error() -> None:
+    """`JVM` has PID 77."""
     truncated_response = "\n".join(process_response(age_s=503).splitlines()[:-2])
     for response in (
         (127, "sh: not found"),
@@ -168,6 +174,7 @@ def test_process_hidden_by_hidepid_is_not_identified() -> None:
 def test_process_that_execs_java_late_is_still_identified(
     pid: int, age_s: int, is_found: bool
 ) -> None:
+    """`JVM` has PID 77 and an uptime of 500 s. Its process may be older, but not younger."""
     jvm_on_host = Jvm(start_ms=0, uptime_ms=age_s * 1000, pid=pid)
     host = make_host(FakeShell({PROCESS_QUERY: (0, process_response(age_s))}))
     process = HostProcess(Presence.PRESENT, jvm=jvm_on_host)
@@ -215,12 +222,14 @@ def test_start_waiting_for_its_login_is_treated_as_running() -> None:
 
 
 def test_shell_startup_output_without_a_newline_hides_no_response() -> None:
+    """The title stands for a profile's output. `PRINT_BEGIN` marks where the command's begins."""
     line = f"printf title; printf title >&2; {PRINT_BEGIN}echo 0; echo no >&2"
     completed = subprocess.run(["sh", "-c", line], capture_output=True, check=True)
     assert [_own_lines(completed.stdout), _own_lines(completed.stderr)] == ["0", "no"]
 
 
 def test_root_needs_no_sudo_and_no_password() -> None:
+    """By default, `FakeShell` is a root login on host n1."""
     shell = FakeShell()
     host = Host(shell, "service kafka stop", "service kafka start", PASSWORD)
     host.preflight(JVM)
@@ -254,6 +263,7 @@ def test_manual_status_command_is_derived_from_the_node_commands(
 def test_non_root_user_runs_the_whole_command_under_sudo() -> None:
     shell = FakeShell({"id -u\n": (0, "1000")})
     host = make_host(shell, "service kafka stop && sleep 1")
+    # The fake host fails the sudo checks of both the stop and the start command.
     assert len(host.preflight(JVM).problems) == 2
 
     finish(host.stop(limit=10))
@@ -350,7 +360,7 @@ SUDO_CASES: tuple[tuple[Secret | None, str, Any, list[str], str], ...] = (
         (None, NOPASSWD_FOR_BOTH, {"start_check": (1, sudo_output)}, [code], expected_text)
         for sudo_output, (code, expected_text) in REFUSALS.items()
     ),
-    # a password that sudo does not ask for would be the first line of a command's own input
+    # An unclear listing is a problem: if sudo does not read the password, the command gets it.
     *(
         (
             password,
@@ -375,16 +385,19 @@ def test_missing_sudo_permission_is_a_preflight_problem(
     expected_codes: list[str],
     expected_text: str,
 ) -> None:
+    """``listing`` is the output of `sudo -ll`, and ``responses`` overrides other sudo checks."""
     if password is not None:
         password = Secret(password.reveal())  # a fresh copy, which no host has rejected yet
     shell = shell_with_sudo(listing, password, **responses)
     host = Host(shell, "service kafka stop", "service kafka start", password)
     problems = host.preflight(JVM).problems
     assert codes_of(problems) == expected_codes
+    # The fake sudo also warns "unable to resolve host", which must stay out of the messages.
     assert all(
         expected_text in problem.text and "resolve" not in problem.text for problem in problems
     )
 
+    # After a failed check, the password is not sent with the stop command.
     if expected_codes:
         finish(host.stop(limit=10))
         assert shell.secrets[shell.commands_run[-1]] is None
@@ -401,6 +414,7 @@ def test_missing_sudo_permission_is_a_preflight_problem(
 def test_sudo_denial_quotes_the_command_that_was_checked(
     command: str, checked_command: str
 ) -> None:
+    """sudo allows only the stop and start commands, so it denies the task."""
     shell = shell_with_sudo(NOPASSWD_FOR_BOTH)
     commands = ("service kafka stop", "service kafka start")
     host = Host(shell, *commands, while_stopped={"--while-stopped": command})
@@ -409,6 +423,7 @@ def test_sudo_denial_quotes_the_command_that_was_checked(
     assert f"sudo -n -l {checked_command}" in shell.commands_run
     assert f"`sudo -n {checked_command}`" in problem.text
 
+    # If the task needs a shell, the message suggests a script instead.
     needs_shell = checked_command != command
     assert ("script" in problem.text) is needs_shell
 
@@ -431,6 +446,7 @@ def test_rejected_sudo_password_is_not_sent_to_other_hosts() -> None:
 
 
 def test_command_problem_names_its_option() -> None:
+    """The start command's unit is misspelled, and the fake host lacks systemctl and yum."""
     controller = Broker(101, "n1", is_broker=False, is_controller=True)
     responses = {query_script("unit", "kafka-contoller"): (0, "LoadState not-found\nend")}
     commands = ("systemctl stop kafka", "systemctl start kafka-contoller")
@@ -447,6 +463,7 @@ def test_command_problem_names_its_option() -> None:
 
 
 def test_sudo_password_goes_to_stdin_and_never_into_a_command_line() -> None:
+    """Only the start needs `PASSWORD` ("hunter2"). ``shell.secrets`` records each stdin."""
     shell = shell_with_sudo(NOPASSWD_FOR_STOP, PASSWORD)
     host = Host(shell, "service kafka stop", "service kafka start", PASSWORD)
     assert host.preflight(JVM).problems == ()
@@ -462,6 +479,7 @@ def test_sudo_password_goes_to_stdin_and_never_into_a_command_line() -> None:
     assert "requires a password" in host.preflight(JVM).no_guard_reason
     assert not any("hunter2" in line for line in [*shell.commands_run, host.start_by_hand])
 
+    # A manual start by script ends in a pause, or the new daemon would exit with the terminal.
     host_with_script = Host(shell, "service kafka stop", "/opt/start.sh -daemon", PASSWORD)
     host_with_script._node.privileges._with_password.add("/opt/start.sh -daemon")
     assert host_with_script.start_by_hand == "ssh -t n1 'sudo /opt/start.sh -daemon; sleep 1'"
@@ -478,6 +496,7 @@ def test_sudo_password_goes_to_stdin_and_never_into_a_command_line() -> None:
 def test_sudo_is_not_tried_without_the_password_before_a_stop_that_needs_it(
     listing: str, is_tried: bool
 ) -> None:
+    """A passwordless stop first runs `sudo -n -l`, so that a slow sudo is detected in time."""
     shell = shell_with_sudo(listing, PASSWORD)
     shell.responses[PROCESS_QUERY] = (
         0,
@@ -491,6 +510,7 @@ def test_sudo_is_not_tried_without_the_password_before_a_stop_that_needs_it(
 
 
 def test_only_queries_are_repeatable_and_a_stop_never_logs_in() -> None:
+    """``shell.queries`` has what may be retried, and ``without_login`` what may not reconnect."""
     shell = FakeShell({PROCESS_QUERY: (0, process_response(age_s=503))})
     host = make_host(shell)
     host.prepare()
@@ -523,6 +543,7 @@ def test_guard_is_armed_with_the_pid_to_be_stopped() -> None:
     host.prepare()
     for jvm in (JVM, None):
         assert host.arm_guard(jvm, limit=900) == ""
+    # The format is "watch PID LIMIT". `JVM` has PID 77, and 0 stands for an unknown PID.
     assert sent_lines == ["watch 77 900", "watch 0 900"]
 
 
@@ -604,6 +625,7 @@ def test_start_command_is_treated_as_running_until_its_exit_is_known(
 def test_unsent_task_fails_at_once_and_reboot_wait_times_out(
     monkeypatch: pytest.MonkeyPatch, option: str, is_sent: bool, expected_text: str
 ) -> None:
+    """The connection breaks on every command, and the host's boot ID ("a") never changes."""
     monkeypatch.setattr(control, "POLL_INTERVAL_S", 0.01)
     shell = CommandDroppingHost("boot a", is_sent)
     host = Host(shell, stop_command="stop", start_command="start", while_stopped={option: "do it"})
@@ -654,6 +676,8 @@ def test_blocker_is_checked_when_the_stop_is_sent() -> None:
 def test_thread_exhaustion_blocks_a_stop_but_not_a_start_or_query(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """A stop needs its own thread, because a hanging stop would otherwise hold up the start."""
+
     def fail_thread_start(*_args: object, **_options: object) -> None:
         raise RuntimeError("can't start new thread")
 
@@ -682,7 +706,7 @@ START_COMMAND_CASES = (
     ("service kafka strat", LOADED_UNIT, "", CANNOT_WORK),
     ("systemctl strat kafka", LOADED_UNIT, "", CANNOT_WORK),
     ("systemctl stop kafka", LOADED_UNIT, "", CANNOT_WORK),
-    ("systemctl try-restart kafka", LOADED_UNIT, "", CANNOT_WORK),  # it ignores a stopped unit
+    ("systemctl try-restart kafka", LOADED_UNIT, "", CANNOT_WORK),  # skips a stopped unit
     ("systemctl restart kafka", LOADED_UNIT, "", ""),
     ("systemctl enable --now kafka", LOADED_UNIT, "", ""),
     ("service kafka start>/dev/null", LOADED_UNIT, "", ""),  # the shell removes the redirection
@@ -761,6 +785,7 @@ def test_unit_that_needs_daemon_reload_is_detected(
 def test_a_start_command_is_known_by_its_unit_or_its_script(
     start: str, unit: str, is_known: bool
 ) -> None:
+    """``unit`` describes the service `kafka`, which `service -x start` does not name."""
     shell = FakeShell({query_script("unit", "kafka"): (0, f"{unit}end")})
     readiness = Host(shell, "service kafka stop", start).preflight(jvm=None)
 
@@ -772,7 +797,11 @@ def test_a_start_command_is_known_by_its_unit_or_its_script(
 def test_stop_that_reaches_the_host_late_is_not_run(
     tmp_path: Path, delay_s: float, should_run: bool
 ) -> None:
-    """Another broker may be down by then."""
+    """Another broker may be down by the time that a delayed stop arrives.
+
+    The host drops a stop that is over 10 s late by its uptime. Backdating the uptime that the tool
+    last read simulates the delay.
+    """
     uptime = float(Path("/proc/uptime").read_text().split()[0])
     stopped_flag = tmp_path / f"late-{delay_s}"
     response = process_response(age_s=503, extra_line=f"uptime {uptime - delay_s} 9.99")
@@ -835,6 +864,7 @@ def test_stop_that_the_host_rejects_as_late_is_treated_as_not_sent() -> None:
 def test_a_command_that_an_earlier_run_has_left_behind_is_found(
     verbs: str, response: str, expected_codes: list[str]
 ) -> None:
+    """A leftover stop or task is a problem, whereas a leftover start is only a warning."""
     earlier_shell = FakeShell()
     finish(make_host(earlier_shell).stop(limit=10))
     (name,) = re.findall(r": (kafka-rolling-restart-stop-\w+-)\w+;", earlier_shell.sent[-1])
@@ -854,6 +884,7 @@ def test_a_command_that_an_earlier_run_has_left_behind_is_found(
 def test_the_plan_warns_about_the_guard_of_an_earlier_version(
     response: str, expected_codes: list[str]
 ) -> None:
+    """Only the guards of earlier versions have a process name that starts with "kafka-"."""
     query = query_script("command_runs", "kafka-rolling-restart-guard-[0-9a-f]")
     readiness = make_host(FakeShell({query: (0, f"{response}\nend")})).preflight(jvm=None)
     assert [warning.code for warning in readiness.warnings] == expected_codes
@@ -912,6 +943,7 @@ def test_start_script_without_a_unit_is_reported_before_a_reboot() -> None:
 def test_broker_that_logout_may_kill_gets_a_warning(
     logind_settings: str, affected_users: list[str], start: str, user: str, uid: int
 ) -> None:
+    """logind kills the session's processes: the guard, and a broker that a script started."""
     shell = FakeShell({query_script("unit", "kafka"): (0, f"{LOADED_UNIT}end")})
     shell.responses[query_script("logind")] = (0, f"{logind_settings}user {user}\nend")
     shell.responses["id -u\n"] = (0, str(uid))
@@ -941,6 +973,7 @@ START_SCRIPT = "/opt/kafka/bin/kafka-server-start.sh -daemon /etc/kafka/server.p
 def test_start_that_would_run_the_broker_as_root_gets_a_warning(
     uid_and_gid: str, start: str, should_warn: bool
 ) -> None:
+    """The login is root. ``uid_and_gid`` is the owner of the running broker."""
     settings = {query_script("settings", JVM.pid): (0, f"owner {uid_and_gid}\nend")}
     shell = FakeShell({PROCESS_QUERY: (0, process_response(age_s=503)), **settings})
     readiness = Host(shell, "/opt/stop-kafka.sh", start).preflight(JVM)
@@ -982,6 +1015,10 @@ esac
 
 
 def test_dependent_unit_that_would_stay_down_gets_a_warning(tmp_path):
+    """Three units depend on Kafka in `FAKE_SYSTEMCTL`, but only connect.service would stay down.
+
+    off.service is already inactive, and starting Kafka also starts exporter.service.
+    """
     (tmp_path / "systemctl").write_text(FAKE_SYSTEMCTL)
     (tmp_path / "systemctl").chmod(0o755)
     script = query_script("unit", "kafka")

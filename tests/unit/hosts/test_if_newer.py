@@ -114,6 +114,7 @@ def test_change_after_the_process_start_is_detected(directory: Path, pid: int, c
 
 
 def test_one_change_is_enough_and_the_newest_is_named(directory: Path, pid: int) -> None:
+    """Creating a file also changes its directory, so either may be reported as the newest."""
     newest_file = directory / "etc" / "it's new"
     newest_file.touch()
     change = find_change(directory / "etc", directory / "kafka", pid=pid)
@@ -124,6 +125,7 @@ def test_one_change_is_enough_and_the_newest_is_named(directory: Path, pid: int)
 
 
 def test_hidden_process_takes_its_age_from_the_metrics(directory: Path) -> None:
+    """The tool adds `SLACK_S` (90 s) to that age, so a recent file is newer even at age 0."""
     assert find_change(directory / "etc", pid=None, age_s=0.0).is_newer
     now = time.time()
     # The file is 200 s old. Without a `self` line, a stat line does not give the process's age.
@@ -139,6 +141,7 @@ def test_missing_or_unreadable_path_is_a_problem(directory: Path, pid: int) -> N
         in find_change(directory / "etc", directory / "nope", pid=pid).problem
     )
 
+    # A dangling symlink inside the directory is harmless, but a symlink loop is a problem.
     (directory / "etc" / "gone").symlink_to("nowhere")
     assert find_change(directory / "etc", pid=pid).problem == ""
 
@@ -159,10 +162,12 @@ def test_incomplete_response_is_a_problem_and_not_an_unchanged_file() -> None:
         change = judge_changes(response, ["/etc"], age_s=1000.0)
         assert change.problem, response
         assert not change.is_newer, response
+    # This response covers only one of the two paths.
     assert judge_changes("clock 100\nnewest 5 /etc/x\nend", ["/etc", "/opt"], age_s=1.0).problem
 
 
 def test_failed_if_newer_query_is_a_preflight_problem() -> None:
+    """The fake host fails every query. Without ``paths``, no change is looked up at all."""
     jvm = Jvm(start_ms=0, uptime_ms=500_000, pid=77)
     host = Host(FakeShell(), "service kafka stop", "service kafka start", paths=["/etc/x"])
     readiness = host.preflight(jvm)
@@ -175,6 +180,7 @@ def test_failed_if_newer_query_is_a_preflight_problem() -> None:
 
 
 def test_plan_explains_why_each_node_is_included_or_left_out() -> None:
+    """Only broker 1 has a newer file. The others are too many to list, so they are summarised."""
     world = SingleRestartWorld()
     world.unregistered_brokers = {
         broker_id: Broker(broker_id, f"n{broker_id}") for broker_id in range(2, MAX_LISTED + 4)
@@ -220,6 +226,7 @@ def test_a_node_without_a_change_is_taken_out_of_the_plan(
 
 
 def test_node_started_after_started_before_is_left_out() -> None:
+    """The cutoff is 300 s ago. Broker 1 has been up for 301 s, and broker 2 for 299 s."""
     world = SingleRestartWorld()
     world.unregistered_brokers = {2: Broker(2, "n2")}
     world.post_start = [Task(lambda: None)]
@@ -240,6 +247,7 @@ def test_node_started_after_started_before_is_left_out() -> None:
     assert [broker.id for broker in roll.plan] == [1]
     assert "started after --started-before: broker 2. Their tasks" in world.console.lines[-1]
 
+    # If no node is left out, nothing is reported.
     world.console.lines.clear()
     leave_out_younger(roll, {1: older_reading})
     assert [broker.id for broker in roll.plan] == [1]
@@ -271,6 +279,7 @@ def test_skipped_checks_are_reported_once_for_all_hosts() -> None:
             0,
             ["configuration of 2 nodes: no shell there"],
         ),
+        # The skipped checks of a host that already has a problem are not reported.
         ({1: replace(unread_configuration, problems=(Problem("no SSH", code="x"),))}, 0, []),
     ):
         world.console.lines.clear()
@@ -281,6 +290,7 @@ def test_skipped_checks_are_reported_once_for_all_hosts() -> None:
 
 
 def test_file_written_by_the_start_script_before_exec_is_not_a_change(tmp_path: Path) -> None:
+    """The node's age is taken from its second thread, which starts only after the exec."""
     file = tmp_path / "server.properties"
     threaded_program = (
         "import threading, time; threading.Thread(target=time.sleep, args=[600]).start()"

@@ -116,12 +116,14 @@ def test_log_directory_queries_work_in_every_shell(shell: str, broker: FakeBroke
     output = run_query(shell, "log_dirs", owner, *broker.log_dirs)
     assert are_used_by(output, broker.pid, broker.log_dirs)
 
+    # Only the first of the broker's two log directories gets a clean shutdown file.
     broker.stop(clean_dirs=1)
     output = run_query(shell, "log_dirs", owner, *broker.log_dirs)
     assert left_unclean(output, broker.log_dirs) == (broker.log_dirs[1],)
 
 
 def test_log_directories_without_a_clean_shutdown_file_are_unclean(broker: FakeBroker) -> None:
+    """The broker has two log directories, and marks the first ``clean_dirs`` of them as clean."""
     for clean_dirs in (0, 1, 2):
         host = host_after_preflight(broker)
         broker.stop(clean_dirs=clean_dirs)

@@ -56,6 +56,7 @@ def log_response(text: str, source: str = "journal", clock: str = "2026-12-17 09
 
 
 def test_most_informative_error_line_is_chosen_without_the_stack_trace() -> None:
+    """Both sample logs have a generic ERROR line, then the exception and its stack trace."""
     assert find_errors(BAD_CONFIG_LOG.splitlines()) == [CONFIG_ERROR]
 
     bind_errors = [BIND_ERROR, "Caused by: java.net.BindException: Address already in use"]
@@ -99,6 +100,7 @@ Error: A fatal exception has occurred. Program will exit."""
 def test_only_a_permanent_fatal_error_is_a_cause(
     text: str, source: str, expected_cause: str
 ) -> None:
+    """A cause is an error that another start cannot fix. A busy port or DNS failure may clear."""
     errors = parse_log(log_response(text, source), since_s=3.0)
     assert errors.lines
     assert errors.cause == expected_cause
@@ -124,6 +126,7 @@ WRONG_PASSWORD = KEYSTORE_LOG.format("java.io.IOException: keystore password was
     ],
 )
 def test_unopenable_key_store_is_a_cause(text: str, source: str, is_permanent: bool) -> None:
+    """A wrong password for /a.jks is permanent, whereas a missing file may still appear."""
     assert ("/a.jks" in parse_log(log_response(text, source), since_s=3.0).cause) is is_permanent
 
 
@@ -151,6 +154,7 @@ def test_long_log_is_truncated() -> None:
 
 
 def test_old_lines_of_a_log_file_are_ignored() -> None:
+    """The configuration error is moved back a day and marked "old". The bind error is recent."""
     old_log = BAD_CONFIG_LOG.replace("2026-12-17 09:00", "2026-12-16 09:00").replace("two", "old")
     errors = parse_log(log_response(old_log + PORT_IN_USE_LOG, "file"), since_s=10.0)
 
@@ -160,6 +164,7 @@ def test_old_lines_of_a_log_file_are_ignored() -> None:
 
 @pytest.mark.parametrize("clock", ["01:00", "10:00", "14:45"])
 def test_old_errors_are_left_out_if_the_host_has_another_time_zone(clock: str) -> None:
+    """The bind error is logged at 09:00:01, which is 4 s ago if the zone offset is ignored."""
     old_log = BAD_CONFIG_LOG.replace("09:00", "08:50")
     errors = parse_log(
         log_response(old_log + PORT_IN_USE_LOG, "file", f"2026-12-17 {clock}:05"), since_s=10.0
@@ -227,6 +232,7 @@ def _log_directory(tmp_path: Path) -> Path:
 def test_log_is_read_from_its_directory_or_by_a_command_in_any_shell(
     shell: str, log_directory: Path
 ) -> None:
+    """The fixture's directory has a server.log that contains the bind error."""
     bind_error = "Caused by: java.net.BindException: Address already in use"
     command = f"grep -h 'Caused by' \"{log_directory}\"/*.log"
     output = query_log(shell, command=command, unit="kafka", directory="/", since_s=11)
@@ -308,12 +314,12 @@ BOTH_DIRECTORIES = {"/data/a": (2, 3), "/data/b": (1, 3)}  # (loaded logs, total
         (OLD_RECOVERY_LOG, "journal", 9.0, {"/data/a": (16, 53)}),
         (RECOVERY_LOG, "journal", 2.0, BOTH_DIRECTORIES),  # the journal has only this invocation
         (RECOVERY_LOG, "file", 9.0, BOTH_DIRECTORIES),
-        (RECOVERY_LOG, "file", 2.0, {}),  # an earlier process wrote them
+        (RECOVERY_LOG, "file", 2.0, {}),  # the lines may come from an earlier process
         # The log is in another time zone.
         (RECOVERY_LOG.replace(" 09:", " 10:"), "file", 9.0, BOTH_DIRECTORIES),
         (RECOVERY_LOG.replace(" 09:00", " 03:30"), "command", 9.0, BOTH_DIRECTORIES),
         (RECOVERY_LOG.replace(" 09:", " 10:"), "file", 2.0, {}),
-        # No time zone is that far away.
+        # The lines are a week old, which no time zone offset can explain.
         (RECOVERY_LOG.replace("12-17", "12-10"), "command", 9.0, {}),
         (BAD_CONFIG_LOG + PORT_IN_USE_LOG, "journal", 9.0, {}),
         ("", "journal", 9.0, {}),
@@ -322,6 +328,10 @@ BOTH_DIRECTORIES = {"/data/a": (2, 3), "/data/b": (1, 3)}  # (loaded logs, total
 def test_loaded_logs_are_counted_per_log_directory(
     text: str, source: str, age_s: float, expected_counts: dict[str, tuple[int, int]]
 ) -> None:
+    """The recovery lines are stamped 09:00:03, and the host's clock reads 09:00:05.
+
+    ``age_s`` is the age of the process. Each count is (loaded logs, total logs).
+    """
     assert parse_loaded(log_response(text, source), age_s) == expected_counts
 
 
@@ -358,6 +368,7 @@ FAILED_INVOCATION = UnitRun(
 
 
 def test_cause_is_reported_only_for_the_log_of_a_single_invocation() -> None:
+    """`FAILED_INVOCATION` is the systemd invocation "abc", which exited with code 1."""
     queries = [
         query_script("log", "", "kafka", invocation, "", 4, "") for invocation in ("", "abc")
     ]
@@ -366,6 +377,7 @@ def test_cause_is_reported_only_for_the_log_of_a_single_invocation() -> None:
     assert host.last_log_errors(since_s=3.0, run=FAILED_INVOCATION) == LastLogErrors(
         lines=(CONFIG_ERROR,), cause=CONFIG_ERROR
     )
+    # Without an invocation ID, or after an OOM kill, the error is shown but not as the cause.
     assert host.last_log_errors(since_s=3.0) == LastLogErrors(lines=(CONFIG_ERROR,))
 
     oom_killed_invocation = replace(FAILED_INVOCATION, end=ENDED_BY["oom-kill"])
@@ -374,6 +386,7 @@ def test_cause_is_reported_only_for_the_log_of_a_single_invocation() -> None:
             lines=(CONFIG_ERROR,)
         )
 
+    # An unreachable host yields no errors.
     shell.refuses = True
     assert host.last_log_errors(since_s=3.0, run=FAILED_INVOCATION) == LastLogErrors()
 
@@ -385,7 +398,10 @@ def test_colour_codes_do_not_hide_an_error() -> None:
 
 
 def test_line_that_the_byte_limit_cuts_is_dropped(tmp_path: Path) -> None:
-    """The rest of the line may be a secret without its name."""
+    """The rest of the line may be a secret without its name.
+
+    Only the last 48,000 bytes are kept, so the cut falls inside the password.
+    """
     (tmp_path / "log").write_text("password=" + "s" * 100 + "\n" + "x" * 47_950 + "\n")
     output = query_log("sh", command=f"cat {tmp_path}/log", since_s=10, owner="")
 

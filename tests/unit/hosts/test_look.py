@@ -25,6 +25,7 @@ def test_shellcheck_finds_nothing_in_the_scripts() -> None:
 
 
 def test_incomplete_response_is_discarded() -> None:
+    """A response is complete only if it has a line that is exactly "end"."""
     assert facts.parse("boot 1\nunit a b\nend\nlater") == [("boot", "1"), ("unit", "a b")]
     assert facts.parse("boot 1\nunit the end") == []
 
@@ -35,6 +36,7 @@ def test_text_argument_reaches_the_host_unchanged(text: str) -> None:
 
 
 def test_program_that_reads_stdin_does_not_consume_the_script() -> None:
+    """The script itself arrives on stdin, so `cat` would print any part that it consumed."""
     assert run_query("sh", "cat") == "end\n"
 
 
@@ -48,6 +50,7 @@ def test_program_that_reads_stdin_does_not_consume_the_script() -> None:
 def test_missing_service_is_detected_only_with_debians_service_script(
     tmp_path: Path, text: str, is_missing: bool
 ) -> None:
+    """Debian's `service` contains "run_via_sysvinit". Without systemd, it needs an init script."""
     program = tmp_path / "service"
     program.write_text(text)
     program.chmod(0o755)

@@ -101,12 +101,14 @@ def owner_of(pid: int) -> str:
 def test_process_owner_is_the_user_who_started_it(
     installation: Installation, mode: int, user: int, expected_owner: str
 ) -> None:
+    """An owner is "UID GID GROUPS". ``mode`` is that of the program, which root owns."""
     with installation.process(mode, user) as pid:
         assert owner_of(pid) == expected_owner, (oct(mode), user)
 
 
 @needs_root
 def test_root_of_a_container_is_not_root_of_its_host(tmp_path: Path) -> None:
+    """A chroot stands in for the container. Its root user is treated as `nobody`."""
     script = f"import os; os.chroot({str(tmp_path)!r}); print(flush=True); os.read(0, 1)"
     command = [sys.executable, "-c", script]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
@@ -120,6 +122,7 @@ def test_root_of_a_container_is_not_root_of_its_host(tmp_path: Path) -> None:
 def test_users_symlink_does_not_expose_files_of_the_ssh_user(
     installation: Installation, mode: int
 ) -> None:
+    """The node's own file has node.id=1. Root's private file has node.id=7 and `SECRET`."""
     with installation.process(mode) as pid:
         assert "set node.id=1" in run_query("sh", "settings", pid)
         installation.link_to_secret("server.properties")
@@ -133,13 +136,16 @@ def test_users_symlink_does_not_expose_files_of_the_ssh_user(
             run_query("sh", "log_dirs", owner, installation.path / "data"),
             run_query("sh", "changes", pid, installation.path),
         ]
+    # "folder yes" would reveal the clean shutdown file in root's private directory.
     for private_text in ("node.id=7", SECRET, "folder yes", f"{installation.path}/data/"):
         assert private_text not in "".join(responses)
+    # The fake Java creates this file, so Java was never run on the private file.
     assert not (installation.path / "inherited").exists()
 
 
 @needs_root
 def test_settings_are_not_read_if_the_host_cannot_switch_user(installation: Installation) -> None:
+    """Without setpriv, the response names the file but has no `set` lines with its content."""
     script = SCRIPT.replace("/usr/bin/setpriv", "/usr/bin/missing")
     assert script != SCRIPT
 
@@ -154,6 +160,7 @@ def test_settings_are_not_read_if_the_host_cannot_switch_user(installation: Inst
 def test_users_program_inherits_nothing_from_the_ssh_login(
     installation: Installation, mode: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The fake Java writes its uid, groups, environment and open files to `inherited`."""
     monkeypatch.setenv("TOKEN", SECRET)
     with installation.process(mode) as pid:
         assert "check_finished" in run_query("sh", "configuration", pid, "", "service", "")
@@ -195,6 +202,10 @@ def test_change_in_a_directory_unreadable_to_the_broker_is_detected(
 def test_other_users_process_matches_only_if_root_controls_it(
     uid: int, cgroup: str, is_foreign: bool
 ) -> None:
+    """``uid`` and ``cgroup`` describe a candidate process. ``owner`` is the node's known owner.
+
+    ``is_foreign`` says whether the candidate is rejected for a node that ran as uid 1000.
+    """
     for unit, owner, should_reject in (
         ("kafka", "1000 1000", is_foreign),
         ("kafka", "0 0", is_foreign or uid == 1000),
@@ -207,6 +218,7 @@ def test_other_users_process_matches_only_if_root_controls_it(
 
 @needs_root
 def test_a_process_of_another_account_is_not_taken_for_the_node(installation: Installation) -> None:
+    """The process runs as `USER`. ``owner`` is the node's known owner, or empty if unknown."""
     fake_cgroup_lookup = "find_group() { group=/user.slice/user-4242.slice/session-3.scope; }"
     with installation.process() as pid:
         for owner, is_found in (("", True), (f"{USER} {USER}", True), ("4444 4444", False)):

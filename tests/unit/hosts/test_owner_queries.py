@@ -117,6 +117,7 @@ WITH_PASSWORD = "sudo -k -S -p '' -u kafka sh -s"
 def test_the_password_is_sent_only_if_sudo_needs_it(
     entries: str, has_password: bool, command: str
 ) -> None:
+    """The node runs as the user kafka (uid 999)."""
     shell = SudoHost(entries)
     password = Secret("correct horse") if has_password else None
     readiness = preflight(shell, password)
@@ -124,6 +125,7 @@ def test_the_password_is_sent_only_if_sudo_needs_it(
 
     assert set(shell.scripts) == {(command, expected_password)}
     assert readiness.unchecked == ()
+    # The fake host shows its full disk only through sudo, so the warning proves that sudo worked.
     assert [warning.code for warning in readiness.warnings] == ["disk-nearly-full"]
 
 
@@ -142,18 +144,21 @@ def test_sudo_is_not_tried_unless_it_is_known_to_work(entries: str, has_password
     assert shell.scripts == []
     assert [check.subject for check in readiness.unchecked] == [SETTINGS, LOG_DIRS]
 
+    # Two such hosts share one message, which suggests a rule for the node's user, kafka.
     (line,) = describe_unchecked([readiness, readiness])
     assert "ALL=(kafka) NOPASSWD: /bin/sh" in line
 
 
 @pytest.mark.parametrize(("main_pid", "uses_sudo"), [(77, True), (78, False), (0, False)])
 def test_root_is_used_only_for_the_main_process_of_the_unit(main_pid: int, uses_sudo: bool) -> None:
+    """The node's process has PID 77. Without sudo, its settings stay unchecked."""
     shell = SudoHost(NOPASSWD_FOR_ALL, owner="owner 0 0\nuser root", main_pid=main_pid)
     assert bool(preflight(shell).unchecked) != uses_sudo
     assert bool(shell.scripts) == uses_sudo
 
 
 def test_the_user_of_the_node_needs_no_sudo() -> None:
+    """The SSH user also has uid 1000. ``shell.scripts`` lists the scripts run through sudo."""
     shell = SudoHost(NOPASSWD_FOR_ALL, owner="owner 1000 1000\nuser ops")
     preflight(shell)
     assert shell.scripts == []
@@ -171,6 +176,7 @@ def test_a_process_that_is_not_visible_is_unchecked() -> None:
 
 
 def test_plan_does_not_show_ok_for_a_skipped_check() -> None:
+    """Node 2 has no sudo rule to read its settings, so that check is skipped."""
     partly_checked = Readiness(
         is_process_visible=True, unchecked=preflight(SudoHost(entries="")).unchecked
     )
@@ -191,6 +197,7 @@ def test_plan_does_not_show_ok_for_a_skipped_check() -> None:
 
 @pytest.mark.parametrize("entries", [NOPASSWD_FOR_ALL, ""], ids=["sudo", "restricted login"])
 def test_private_path_of_if_newer_is_read_as_the_nodes_user(entries: str) -> None:
+    """Through sudo, the fake host reports a file in /etc/kafka that has just changed."""
     shell = SudoHost(entries)
     denied_response = "failed find: '/etc/kafka': Permission denied\nend"
     shell.responses[query_script("changes", 77, "/etc/kafka")] = (0, denied_response)

@@ -365,6 +365,7 @@ def test_process_is_identified_only_if_unambiguous(
 
 
 def test_only_the_main_process_is_described_as_the_unit() -> None:
+    """The unit's main process is docker, so the JVM (PID 812) does not run "as kafka.service"."""
     description = choose(query_output(DOCKER_UNIT, DOCKER_JVM), BY_UNIT).description
     assert description == "pid 812 (/etc/kafka/server.properties) runs"
 
@@ -373,6 +374,7 @@ def test_only_the_main_process_is_described_as_the_unit() -> None:
 def test_only_a_process_with_another_id_is_called_another_node(
     node_id: int, is_another_node: bool
 ) -> None:
+    """`CONTROLLER_SETTINGS` gives PID 900 the node ID 101."""
     neighbour = java_lines(900, group=CONTROLLER_CGROUP, settings=CONTROLLER_SETTINGS)
     result = choose(
         query_output(INACTIVE_UNIT, neighbour), ProcessQuery(unit="kafka", node_id=node_id)
@@ -399,12 +401,17 @@ def test_default_pattern_matches_only_kafka_main_classes() -> None:
 
 
 def test_found_process_has_an_identity_and_an_age() -> None:
+    """In the sample output, PID 812 started at tick 300000, 2000 s before the time 1764036000.
+
+    The sample unit has NRestarts=2, and systemd recorded its start 150 ms after the process's.
+    """
     result = choose(query_output(RUNNING_UNIT, KAFKA_JVM), BY_UNIT)
     assert result.jvm == Jvm(
         start_ms=1764034000000, uptime_ms=2000000, pid=812, identity=(BOOT_ID, 812, 300000)
     )
     assert result.restarts == 2
 
+    # If the process is hidden, the unit supplies the start time and the identity.
     hidden_process = choose(query_output(unit_lines(), sees_all_processes=False), BY_UNIT)
     assert hidden_process.jvm == Jvm(
         start_ms=1764034000150, uptime_ms=1999850, pid=812, identity=(BOOT_ID, INVOCATION)
@@ -427,6 +434,7 @@ def test_found_process_has_an_identity_and_an_age() -> None:
 def test_exit_of_the_last_unit_invocation_is_reported(
     state: str, result_and_code: str, expected_text: str
 ) -> None:
+    """`unit_lines` describes kafka.service, whose invocation `INVOCATION` began 2000 s ago."""
     names = "Result", "ExecMainStatus"
     exit_lines = [" ".join(pair) for pair in zip(names, result_and_code.split(), strict=False)]
     active_state, sub_state = state.split()
@@ -448,6 +456,7 @@ def test_running_or_forgotten_unit_has_no_exit_to_report() -> None:
     assert invocation is not None
     assert invocation.end == ""
 
+    # No invocation is reported if systemd has unloaded the unit, or Kafka runs outside the unit.
     for output in (query_output(UNLOADED_UNIT), query_output(INACTIVE_UNIT, DOCKER_JVM)):
         assert choose(output, BY_UNIT).run is None
 
@@ -539,6 +548,10 @@ HIDDEN_JVM = Jvm(
 def test_process_presence_follows_its_identity_and_not_its_pid(
     output: str, jvm: Jvm, expected: Presence
 ) -> None:
+    """An identity is the boot ID with the PID and start tick, or with the unit's invocation.
+
+    By default, the sample outputs match the identities of `VISIBLE_JVM` and `HIDDEN_JVM`.
+    """
     assert observe(output, jvm).presence is expected
 
 
@@ -584,6 +597,7 @@ def test_systemd_time_span_is_parsed() -> None:
 
 
 def test_stat_is_parsed_with_parentheses_and_spaces_in_the_name() -> None:
+    """The sample stat line has a start time of 300000 ticks, in a field after the name."""
     line = java_lines(7)[1].removeprefix("stat ").replace("(java)", "(a ) S 1 (b)")
     stat = parse_stat(line)
 
@@ -595,12 +609,14 @@ NODE = Broker(7, "n7.example.org", is_broker=False, is_controller=True)
 
 
 def test_only_the_exact_placeholders_of_a_command_are_replaced() -> None:
+    """`NODE` has the ID 7 and the host n7.example.org."""
     assert for_node("start.sh {host} {id} {id}", NODE) == "start.sh n7.example.org 7 7"
     command_with_braces = "sh -c 'echo ${VAR} ${id}'; awk '{print $1}' {} {ID}"
     assert for_node(command_with_braces, NODE) == command_with_braces
 
 
 def test_a_node_has_its_own_commands_and_pattern() -> None:
+    """`NODE` is the dedicated controller 7 on n7.example.org. Node 8 is also a broker."""
     argv = ["--bootstrap-server=n1:9092", "--start-command=start", "--stop-command=stop"]
     argv += ["--controller-stop-command=stop c{id}"]
     argv += ["--process-pattern=/{host}/broker-{id}[.]properties a{2}"]
@@ -654,6 +670,11 @@ OTHER_ADDRESS = ["node.id=1", "listeners=PLAINTEXT://n1-logs:9092"]
 def test_commands_for_another_clusters_node_with_the_same_id_are_refused(
     jvm: Jvm | None, unit_settings: list[str], neighbour_settings: list[str], is_refused: bool
 ) -> None:
+    """The commands control PID 812, so they are refused if the node is really PID 900.
+
+    The PID in the metrics (``jvm``) identifies the node. Without metrics, its listener n1:9092
+    does, which only `OWN_LISTENERS` has.
+    """
     neighbour = java_lines(
         900, group="/system.slice/kafka-logs.service", settings=neighbour_settings
     )
@@ -673,7 +694,10 @@ def test_commands_for_another_clusters_node_with_the_same_id_are_refused(
 
 
 def test_stop_and_start_commands_for_different_nodes_are_refused() -> None:
-    """The stopped node would stay down."""
+    """The stopped node would stay down.
+
+    The start command's unit runs PID 5. `JVM_IN_CONTROLLER_UNIT` is another Kafka, with PID 900.
+    """
     launcher = java_lines(812, group=CONTROLLER_CGROUP, status=NO_MATCH)
     for stop_unit, neighbour_lines, is_refused in (
         ("kafka-controller", [JVM_IN_CONTROLLER_UNIT, launcher], True),
@@ -699,6 +723,7 @@ def test_stop_and_start_commands_for_different_nodes_are_refused() -> None:
 def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker(
     stop_unit: str, settings: list[str], is_refused: bool
 ) -> None:
+    """Broker 1 is PID 812, in a container that the unit `kafka` starts."""
     neighbour_lines = java_lines(900, group=CONTROLLER_CGROUP, settings=settings)
     _, shell = broker_host(query_output(DOCKER_UNIT, DOCKER_JVM, neighbour_lines))
     commands = (f"systemctl stop {stop_unit}", "systemctl start kafka")
@@ -715,7 +740,10 @@ def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker(
 
 
 def test_a_unit_may_run_another_node_if_both_commands_are_for_it() -> None:
-    """The unit's stop command may stop both nodes, and its start command then starts both."""
+    """The unit's stop command may stop both nodes, and its start command then starts both.
+
+    `check_node` returns the process unchanged if it accepts the commands.
+    """
     output = query_output(
         RUNNING_UNIT,
         java_lines(812, settings=CONTROLLER_SETTINGS),
@@ -731,6 +759,7 @@ def test_a_unit_may_run_another_node_if_both_commands_are_for_it() -> None:
 
 
 def test_jsvc_child_jvm_is_not_treated_as_another_node() -> None:
+    """jsvc runs a parent (PID 800) and the JVM (PID 812), and both look like Kafka."""
     _, shell = broker_host(
         query_output(unit_lines(main=800), java_lines(800), java_lines(812, parent=800))
     )
@@ -746,6 +775,7 @@ def test_jsvc_child_jvm_is_not_treated_as_another_node() -> None:
 
 
 def test_neighbour_ids_and_shutdown_state_are_detected() -> None:
+    """`CONTROLLER_JVM` is node 101. The broker is stopping too, but is not its own neighbour."""
     broker = java_lines(812, settings=BROKER_SETTINGS, stopping="yes")
     running_node = CONTROLLER_JVM
     stopping_node = java_lines(901, settings=["node.id=102"], stopping="yes")
@@ -776,7 +806,10 @@ def test_neighbour_ids_and_shutdown_state_are_detected() -> None:
 def test_start_command_for_a_leftover_unit_is_refused_with_any_metrics(
     stop_unit: str, group: str, start_unit: list[str], is_refused: bool
 ) -> None:
-    """The command would start the wrong unit, or none."""
+    """The command would start the wrong unit, or none.
+
+    The node (PID 812) runs in the cgroup ``group``. ``start_unit`` describes kafka.service.
+    """
     jvm = Jvm(start_ms=0, uptime_ms=2_000_000, pid=812)
     commands = (f"systemctl stop {stop_unit}", "systemctl start kafka")
     _, shell = broker_host(query_output(start_unit, java_lines(812, group=group)))
@@ -791,6 +824,7 @@ def test_start_command_for_a_leftover_unit_is_refused_with_any_metrics(
 
 
 def test_process_of_the_stop_unit_is_not_assumed_to_be_the_node() -> None:
+    """PID 900 runs in kafka-controller.service, but nothing shows that it is broker 1."""
     _, shell = broker_host(query_output(INACTIVE_UNIT, JVM_IN_CONTROLLER_UNIT))
     shell.responses[query_script("process", 812)] = (0, stat_output(pid=812))
     commands = ("systemctl stop kafka-controller", "systemctl start kafka")
@@ -819,6 +853,7 @@ def test_restart_command_is_repeated_only_if_the_process_is_visible(
 
 
 def test_process_that_exited_since_the_preflight_is_detected() -> None:
+    """Lookalikes are the processes that look like a Kafka node. The preflight finds two."""
     host, shell = broker_host(query_output(KAFKA_JVM, java_lines(900)), "start-kafka.sh")
     host.preflight(jvm=None)
     assert not host.has_fewer_lookalikes()
@@ -829,29 +864,36 @@ def test_process_that_exited_since_the_preflight_is_detected() -> None:
     assert not host.has_fewer_lookalikes()
     assert host.machine == (BOOT_ID, "")
 
+    # PID 900 exits, which is reported until the next count.
     shell.responses = dict.fromkeys(responses, (0, query_output(KAFKA_JVM)))
     assert host.has_fewer_lookalikes()
 
     host.count_lookalikes()
     assert not host.has_fewer_lookalikes()
 
+    # The remaining process exits too.
     shell.responses = dict.fromkeys(responses, (0, query_output()))
     assert host.has_fewer_lookalikes()
 
     shell.responses = {}
+    # A failed query for log recovery progress yields an empty result.
     assert host.count_loaded_logs() == LoadedLogs()
 
 
 def test_only_the_exit_of_a_neighbour_reduces_the_lookalikes() -> None:
+    """Lookalikes are processes that look like Kafka: here, the node and a controller."""
     host, shell = broker_host(query_output(RUNNING_UNIT, KAFKA_JVM, JVM_IN_CONTROLLER_UNIT))
     host.preflight(jvm=None)
     for output_parts, has_fewer in (
+        # The controller has exited.
         ((RUNNING_UNIT, KAFKA_JVM), True),
+        # Only the node itself has exited.
         ((INACTIVE_UNIT, JVM_IN_CONTROLLER_UNIT), False),
     ):
         shell.responses = dict.fromkeys(shell.responses, (0, query_output(*output_parts)))
         assert host.has_fewer_lookalikes() is has_fewer
 
+    # A failed query for changed files is reported as a problem.
     shell.responses = {}
     assert "empty response" in host.last_change_of_start_files().problem
 
@@ -878,12 +920,14 @@ def test_process_search_includes_the_owner_after_the_preflight() -> None:
 
 
 def test_known_process_is_observed_by_its_identity() -> None:
+    """A visible JVM is looked up by its PID (812), and a hidden JVM through its unit."""
     stat_line = KAFKA_JVM[1]
     host, shell = broker_host(query_output(unit_lines(), [stat_line]))
     assert host.observe_process(VISIBLE_JVM).is_present
     assert host.observe_process(HIDDEN_JVM).is_present
     assert shell.queries == [query_script("process", 812), query_script("unit", "kafka")]
 
+    # If the host is unreachable, the presence of every process is unknown.
     shell.refuses = True
     assert host.find_process() == HostProcess(UNKNOWN, description="ssh n1: Connection refused")
 
@@ -906,6 +950,7 @@ TimeoutStopUSec=1min 30s"""
 def test_unit_properties_are_read_without_command_arguments(
     query: tuple[str, ...], tmp_path: Path
 ) -> None:
+    """The expected values come from `SYSTEMCTL_OUTPUT`, whose ExecStart has -Dpassword=hunter2."""
     program = tmp_path / "systemctl"
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as main:
         program.write_text(
@@ -936,6 +981,7 @@ def test_version_comes_from_the_libs_directory_until_it_changes(tmp_path: Path) 
     changed_at = int(libs.stat().st_ctime)
     assert output_lines == [f"version 8.1.0 {changed_at}", "version 8.1.0"]
 
+    # If the directory changed after the process started (2**40), the running version is unknown.
     for changed_s, version in ((1, "8.1.0"), (2**40, "")):
         result = choose(
             query_output(unit_lines(), [*KAFKA_JVM, f"version 8.1.0 {changed_s}"]), BY_UNIT
@@ -991,6 +1037,7 @@ def node(tmp_path: Path) -> Iterator[Node]:
 
 @pytest.mark.parametrize("shell", SHELLS)
 def test_every_shell_finds_a_real_java_behind_a_long_class_path(shell: str, node: Node) -> None:
+    """The fixture's process has 600 jars on its class path, then /opt/libs/kafka_2.13-4.1.1.jar."""
     main_class, file, process = node
     started_at = time.time()
     # The pattern contains characters that need quoting in the various shells.
@@ -1043,6 +1090,11 @@ TERMINATING = f"[1] INFO Terminating process due to signal SIGTERM {HANDLER}"
 def test_controlled_shutdown_is_detected_in_every_shell(
     shell: str, thread_or_log: str, is_stopping: bool | None, tmp_path: Path
 ) -> None:
+    """A signal handler thread or Kafka's shutdown thread shows that the JVM is stopping.
+
+    "Signal Dispatch" alone shows that the JVM names its threads and is not stopping. None means
+    that the state is unknown.
+    """
     main_class = f"my.Kafka{os.getpid()}"
     program = tmp_path / "java"
     shutil.copy(os.path.realpath(sys.executable), program)
@@ -1104,6 +1156,7 @@ def test_read_on_a_hung_mount_times_out_and_skips_other_files(
             second_node.kill()
     host_facts = facts(output)
     assert host_facts is not None
+    # There are two nodes, but only one read was attempted.
     assert attempt_log.read_text() == "\n"
 
     all_settings = [process.settings for process in host_facts.processes if process.matches]
@@ -1163,5 +1216,6 @@ def test_stop_of_every_node_on_a_shared_host_gets_a_warning(tmp_path: Path) -> N
 
 
 def test_supervisor_kill_timeout_is_known() -> None:
+    """supervisord kills a program after `stopwaitsecs`, which defaults to 10 s."""
     assert kill_timeout_s("supervisorctl stop kafka") == 10
     assert kill_timeout_s("service kafka stop") is None

@@ -71,6 +71,7 @@ def needs_password(
 def test_last_matching_entry_decides_whether_a_password_is_needed(
     entries: str, command: str, expected: bool | None
 ) -> None:
+    """`ALLOW_ALL` allows any command with a password. `STOP` is /usr/sbin/service kafka stop."""
     assert needs_password(entries, command) is expected
 
 
@@ -89,6 +90,7 @@ def test_last_matching_entry_decides_whether_a_password_is_needed(
     ],
 )
 def test_password_need_is_unknown_for_an_entry_only_sudo_can_evaluate(last_entry: str) -> None:
+    """`ALLOW_ALL` needs a password, and ``last_entry`` may or may not override it for `STOP`."""
     assert needs_password(ALLOW_ALL + last_entry) is UNKNOWN
 
 
@@ -120,6 +122,8 @@ def test_argument_wildcard_is_inconclusive_with_old_sudo_rs() -> None:
 
 
 def test_ambiguous_entries_decide_only_if_they_agree() -> None:
+    """A regular expression is ambiguous, because the tool does not evaluate it."""
+    # The first two listings have entries that agree. In the third, a final exact match decides.
     assert needs_password(ALLOW_ALL + entry("^/usr/sbin/service .*$")) is PASSWORD
     assert (
         needs_password(nopasswd_entry("ALL") + nopasswd_entry("^/usr/sbin/service .*$"))
@@ -146,6 +150,7 @@ def test_wrapped_command_in_the_listing_is_rejoined() -> None:
     "source", ["LDAP Role: kafka", "SSSD Role: kafka", "Sudoers entry: /etc/sudoers.d/kafka"]
 )
 def test_ldap_sssd_and_included_entries_are_recognised(source: str) -> None:
+    """Only the entry under the ``source`` heading allows the command, and it needs a password."""
     assert (
         needs_password(
             nopasswd_entry("/usr/bin/true") + ALLOW_ALL.replace("Sudoers entry:", source)
@@ -155,6 +160,7 @@ def test_ldap_sssd_and_included_entries_are_recognised(source: str) -> None:
 
 
 def test_password_need_is_unknown_if_defaults_override_the_entries() -> None:
+    """``is_validated`` means that `sudo -v` succeeded without a password, which settles it."""
     command_defaults = "Runas and Command-specific defaults for me:\n    Defaults!ALL !authenticate"
     for defaults in (", !authenticate", ", runas_default=kafka", f"\n\n{command_defaults}"):
         assert needs_password(ALLOW_ALL, defaults=defaults) is UNKNOWN
@@ -162,10 +168,15 @@ def test_password_need_is_unknown_if_defaults_override_the_entries() -> None:
 
 
 def test_passwordless_validation_decides_unless_verifypw_is_changed() -> None:
+    """``is_validated`` means that `sudo -v` succeeded without a password.
+
+    With the default verifypw, that proves that no entry needs a password.
+    """
     for entries, defaults, expected in (
         (ALLOW_ALL, "", NO_PASSWORD),
         (nopasswd_entry("/usr/bin/true") + ALLOW_ALL, ", verifypw=any", PASSWORD),
         (ALLOW_ALL, ", verifypw=never, exempt_group=wheel", UNKNOWN),
     ):
         assert needs_password(entries, defaults=defaults, is_validated=True) is expected
+    # The validation failed here, so the user is not in the exempt group.
     assert needs_password(ALLOW_ALL, defaults=", exempt_group=wheel") is PASSWORD

@@ -45,6 +45,11 @@ def write_file(file: Path, text: str = "[Service]\n") -> None:
 def test_only_its_own_files_make_a_unit_outdated(
     tmp_path: Path, global_reload_flag: str, change: str, file: str, should_be_outdated: bool
 ) -> None:
+    """The fake systemctl always reports NeedDaemonReload=yes for kafka.service.
+
+    If that flag is set for all units, the unit's files are compared with the time of the last
+    reload, which run/systemd-units-load records.
+    """
     write_file(
         tmp_path / "systemctl", FAKE_SYSTEMCTL.format(is_global=global_reload_flag, root=tmp_path)
     )

@@ -74,6 +74,7 @@ def all_queries():
 
 
 def test_no_query_passes_a_nodes_text_as_an_option(tmp_path):
+    """The node's paths and settings start with a dash. The log has "PROGRAM ARGUMENT" entries."""
     log = record_programs(tmp_path / "recorders")
     with hostile_node(tmp_path) as pid:
         settings = dict(parse(run_query("sh", "settings", pid)))
@@ -105,8 +106,10 @@ def test_no_query_passes_a_nodes_text_as_an_option(tmp_path):
     calls = log.read_text().split("\0")
 
     assert [call for call in calls if call.partition(" ")[2].startswith(INJECTED_OPTION)] == []
+    # The node's text did reach the programs, but as part of an absolute path.
     assert any(call.startswith("find ") and f"/{INJECTED_OPTION}/libs" in call for call in calls)
     assert libs == [f"{tmp_path}/{INJECTED_OPTION}/libs"]
+    # This test must cover every query that takes input from a node.
     assert set(queries) == all_queries() - WITHOUT_NODE_INPUT
 
 

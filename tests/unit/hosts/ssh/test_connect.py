@@ -128,6 +128,7 @@ def test_disconnect_before_the_banner_is_retried_once() -> None:
         )
 
     assert server.connection_count == 2
+    # The first attempt has no delay, and the retry waits for HUNG_UP_S.
     assert sleeps == [0.0, HUNG_UP_S]
     assert "MaxStartups" in message
 
@@ -152,6 +153,7 @@ def test_timeout_or_disconnect_after_the_banner_is_not_retried(banner: bytes) ->
             timeout_s=0.5,
         )
 
+    # The client sends one banner per connection attempt.
     assert len(client_banners) == 1
 
 
@@ -173,7 +175,10 @@ def test_login_requires_a_trusted_host_key(
     expected_code: str,
     expected_warnings: list[str],
 ) -> None:
-    """The client has no credentials, so "login-refused" means that it trusted the host key."""
+    """The client has no credentials, so "login-refused" means that it trusted the host key.
+
+    The server presents `SERVER_KEY`. ``adds_unknown`` is StrictHostKeyChecking=accept-new.
+    """
     known_hosts_file = tmp_path / "known"
     revoked_file = tmp_path / "revoked"
     revoked_file.write_text(revoked_key)
@@ -199,6 +204,7 @@ def test_login_requires_a_trusted_host_key(
     assert raised.value.code == expected_code
     assert warning_codes == expected_warnings
 
+    # known_hosts ends up with the key only in the cases "known", "added" and "revoked".
     is_key_listed = SERVER_KEY in known_hosts_file.read_text()
     assert is_key_listed is (expected_code in ("login-refused", "host-key-revoked"))
 
@@ -212,6 +218,7 @@ def test_verifiable_host_key_types_are_preferred() -> None:
 
     Before version 5.0, paramiko also offers ssh-rsa, which uses SHA-1.
     """
+    # rsa-sha2-512 moves to the front, because the known host key is an RSA key.
     plain_types = ("rsa-sha2-512", "ssh-ed25519", "ssh-rsa")
     certificate_types = ("rsa-sha2-512-cert-v01@openssh.com", "ssh-ed25519-cert-v01@openssh.com")
     for has_ca, expected_order in ((False, plain_types), (True, certificate_types + plain_types)):
@@ -222,10 +229,12 @@ def test_verifiable_host_key_types_are_preferred() -> None:
 
 
 def test_password_is_never_sent_to_a_jump_host(sshd: FakeSshd, target: Target) -> None:
+    """`log_in` has the password "hunter2", and ``target`` points at ``sshd``."""
     with pytest.raises(SshError, match=r"\(jump host for n2\): login refused"):
         log_in(replace(target, name="n2", via=(target,)))
     assert sshd.passwords == []
 
+    # The same server does get the password when it is the destination.
     log_in(target).close()
     assert sshd.passwords == ["hunter2"]
 
@@ -243,6 +252,7 @@ def test_failure_reason_has_no_errno_and_is_never_empty() -> None:
 
 
 def test_socket_opened_by_an_abandoned_login_is_closed() -> None:
+    """`Links` holds the sockets of one login. A closed socket has the file descriptor -1."""
     links = Links()
     connection = socket.socket()
     links.close()

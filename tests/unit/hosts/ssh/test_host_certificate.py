@@ -68,6 +68,7 @@ def rejection_reason(data: bytes, name: str = "n1") -> str:
 
 
 def test_host_certificate_from_a_trusted_ca_is_accepted() -> None:
+    """By default, the certificate is for n1 and n1.example. One without names is for any host."""
     for certificate in (
         make_certificate(),
         make_certificate(names=()),
@@ -80,6 +81,7 @@ def test_host_certificate_from_a_trusted_ca_is_accepted() -> None:
 
 
 def test_invalid_host_certificate_is_rejected_with_the_reason() -> None:
+    """Each certificate is checked for host n1 and `HOST_KEY` at the time `NOW`, in 2027."""
     forged_certificate = with_new_signature(
         make_certificate(), CA_KEY, "ssh-ed25519", OTHER_KEY.sign
     )
@@ -119,6 +121,7 @@ def test_certificate_with_a_missing_or_changed_byte_is_rejected() -> None:
 
 
 def test_signature_by_a_different_trusted_ca_is_rejected() -> None:
+    """The certificate names `OTHER_KEY` as its CA, but `CA_KEY` made the signature."""
     certificate = with_new_signature(
         make_certificate(ca_key=OTHER_KEY), OTHER_KEY, "ssh-ed25519", CA_KEY.sign
     )
@@ -165,6 +168,7 @@ VALID_CERTIFICATE = make_certificate(valid_after=0, valid_before=2**40)
 def test_certificate_with_a_revoked_key_or_ca_is_rejected(
     tmp_path: Path, revoked_key: Any, expected_code: str
 ) -> None:
+    """`CA_KEY` has certified `HOST_KEY`. Without that CA, nothing vouches for the host key."""
     (tmp_path / "revoked").write_text(public_key_line(revoked_key))
     error = verification_error(
         tmp_path, TRUSTED_CA_LINE, VALID_CERTIFICATE, revoked_keys=tmp_path / "revoked"

@@ -125,12 +125,14 @@ MALFORMED_LINES = "[n1]:22022\n[n1]:22022 ssh-ed25519 !!!\n[n1]:22022 ssh-ed2551
 def test_a_key_is_known_unknown_changed_or_revoked(
     tmp_path: Path, known_hosts_text, expected_trust
 ) -> None:
+    """Host n1 on port 22022 presents the key in `KEY_LINE`."""
     assert trust_in_host_key(tmp_path, known_hosts_text) is expected_trust
 
 
 def test_key_types_fall_back_to_the_entry_without_a_port(
     tmp_path: Path,
 ) -> None:
+    """The host is n1 on port 22022, and `KEY_LINE` is an Ed25519 key."""
     file = tmp_path / "known_hosts"
     file.write_text(f"n1 {RSA_KEY_LINE}\n")
     assert kinds(KnownHosts().of([file], HOST_NAMES)) == ["ssh-rsa"]
@@ -140,6 +142,7 @@ def test_key_types_fall_back_to_the_entry_without_a_port(
 
 
 def test_key_in_revoked_host_keys_is_reported_with_its_line(tmp_path: Path) -> None:
+    """`KEY_LINE` is the text form of `HOST_KEY`."""
     file = tmp_path / "revoked"
     file.write_text(f"# whom nobody trusts\n\n{OTHER_KEY_LINE} said\n  {KEY_LINE}\n")
 
@@ -181,11 +184,13 @@ def test_changed_key_is_reported_with_the_conflicting_line(tmp_path: Path) -> No
     known_hosts = KnownHosts().of([tmp_path / "not there", file], HOST_NAMES)
 
     assert check_key(known_hosts, HOST_KEY) == (Trust.CHANGED, f"{file}, line 2")
+    # Line 3 is read as a CA, and line 2 gives the host's known key type.
     assert len(authorities(known_hosts)) == 1
     assert kinds(known_hosts) == ["ssh-ed25519"]
 
 
 def test_revoked_ca_is_not_trusted(tmp_path: Path) -> None:
+    """`KEY_LINE` is the text form of `HOST_KEY`, which serves as a CA key here."""
     file = tmp_path / "known_hosts"
     file.write_text(
         f"n1 {RSA_KEY_LINE}\n@cert-authority * {KEY_LINE}\n@cert-authority * {OTHER_KEY_LINE}\n"
@@ -226,10 +231,12 @@ def test_a_key_that_another_login_has_just_added_is_not_replaced(tmp_path: Path)
     known_hosts = KnownHosts()
     assert known_hosts.of([file], ["n1"]) == [[]]
 
+    # Another login adds a different key after this login has read the file.
     file.write_text(f"n1 {OTHER_KEY_LINE}")
     assert known_hosts.add(file, "n1", HOST_KEY, hash_name=False)[0] is Trust.CHANGED
     assert file.read_text() == f"n1 {OTHER_KEY_LINE}"
 
+    # The key of another host is still appended, on its own line.
     known_hosts.add(file, "n2", HOST_KEY, hash_name=False)
     assert file.read_text() == f"n1 {OTHER_KEY_LINE}\nn2 {KEY_LINE}\n"
 

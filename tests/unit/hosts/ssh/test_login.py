@@ -132,6 +132,7 @@ def login_error(
 def test_password_is_tried_with_the_allowed_methods(
     server_methods, client_methods, expected_methods
 ) -> None:
+    """The client's password is `SECRET`. Empty ``client_methods`` allow every method."""
     transport = FakeTransport(*server_methods)
 
     assert login_error(transport, make_target(*client_methods)) == ""
@@ -157,12 +158,15 @@ def test_password_is_tried_with_the_allowed_methods(
     ],
 )
 def test_a_wrong_password_is_tried_once(server_methods, expected_methods, expected_message) -> None:
+    """A second method is tried only if the server rejects the first method, not the password."""
     transport = FakeTransport(*server_methods, correct_password="another")
     assert login_error(transport, make_target(), Passwords(ssh=Secret(SECRET))) == expected_message
     assert transport.attempts == [(method, SECRET) for method in expected_methods]
 
 
 def test_password_is_not_sent_as_the_second_factor() -> None:
+    """The server accepts the password, and then demands keyboard-interactive as well."""
+
     class TwoFactorTransport(FakeTransport):
         def auth_password(self, user: str, password: str, fallback: bool = True) -> list[str]:
             return [KEYBOARD]
@@ -170,6 +174,7 @@ def test_password_is_not_sent_as_the_second_factor() -> None:
     transport = TwoFactorTransport(KEYBOARD)
 
     assert f"it allows {KEYBOARD}" in login_error(transport, make_target())
+    # The overridden method records nothing, so any attempt would be keyboard-interactive.
     assert transport.attempts == []
 
 
@@ -209,6 +214,7 @@ def test_a_password_goes_to_all_hosts_only_after_one_has_accepted_it(
 
 
 def test_jump_host_and_key_only_host_get_no_password() -> None:
+    """`login_error` has a password by default. ``is_last=False`` makes the host a jump host."""
     transport = FakeTransport(PASSWORD, KEYBOARD)
 
     jump_host_error = login_error(transport, make_target(), is_last=False)
@@ -217,6 +223,7 @@ def test_jump_host_and_key_only_host_get_no_password() -> None:
     assert jump_host_error.count("no key or password was available") == 1
     assert key_only_error.count("no key or password was available") == 1
     assert "PreferredAuthentications excludes it)" in key_only_error
+    # If the user gave no password, the error does not claim that one was withheld.
     assert "no password was sent" not in login_error(
         transport, make_target(PUBLIC_KEY), Passwords()
     )
@@ -276,6 +283,8 @@ def agent() -> Iterator[str]:
 def test_login_failure_lists_the_credentials_offered_and_withheld(
     tmp_path: Path, encrypted_key: Path, agent: str
 ) -> None:
+    """The agent holds a key with the comment me@laptop, and an ECDSA key without a comment."""
+
     class ClosedTransport(FakeTransport):
         def is_active(self) -> bool:
             return False
@@ -345,6 +354,7 @@ def test_permission_check_skips_public_keys_and_other_users_keys(
         FakeTransport(), make_target(keys=(public_key_file,)), Passwords()
     )
 
+    # The key now belongs to another user. "It refused" shows that the server was offered the key.
     monkeypatch.setattr(os, "getuid", lambda: key.stat().st_uid + 1)
     assert (
         login_error(FakeTransport(), make_target(keys=(key,)), Passwords()) == f"it refused {key} "
@@ -377,11 +387,13 @@ def test_a_key_is_read_in_every_format_that_ssh_accepts(
 
 
 def test_passphrase_prompt_repeats_until_it_is_correct(encrypted_key: Path) -> None:
+    """The passphrase is `SECRET`. The key is unlocked once, although two hosts use it."""
     host = make_target(keys=(encrypted_key,))
     replies = ["another", SECRET, "never asked for"]
     transport = FakeTransport()
     credentials = Credentials(Secrets(environ={}, ask=lambda _: replies.pop(0)), WITH_PASSWORD)
     credentials.open([host, host])
+    # The fake server rejects every key.
     with pytest.raises(paramiko.AuthenticationException):
         credentials.log_in(transport, host)
 
@@ -458,6 +470,7 @@ def test_certificate_is_offered_first_with_its_own_key(tmp_path: Path) -> None:
     offered_types = [key.get_name() for key in transport.offered_keys]
     has_certificate = [key.public_blob is not None for key in transport.offered_keys]
 
+    # The certified Ed25519 key comes first, then both plain keys in their configured order.
     assert offered_types == ["ssh-ed25519", "ecdsa-sha2-nistp256", "ssh-ed25519"]
     assert has_certificate == [True, False, False]
 

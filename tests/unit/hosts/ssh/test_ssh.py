@@ -181,6 +181,7 @@ def test_a_command_that_still_runs_keeps_its_connection_to_itself(host: FakeHost
     assert host.logins == 2
     assert host.open_connections == 2
 
+    # Only the idle connection closes now. The busy one closes when its command exits.
     host.close()
     assert host.open_connections == 1
 
@@ -226,6 +227,7 @@ def test_refused_login_is_retried_immediately_only_for_a_start(
     for _ in range(5):
         with pytest.raises(SshError, match="Connection refused"):
             host.query("ps")
+    # The queries repeated the remembered error without another login attempt.
     assert host.logins == 1
 
     host.refuses_login = False
@@ -245,6 +247,7 @@ def test_query_retries_the_login_10_s_after_a_refusal() -> None:
 
 
 def test_start_reconnects_if_all_kept_connections_broke(host: FakeHost) -> None:
+    """One broken connection makes the host discard both, so the start needs a third login."""
     host.keep_open(count=2)
     host.breaks_before_send = True
 
@@ -264,12 +267,14 @@ def test_query_timeout_keeps_connections_and_start_uses_an_idle_one(
     host.keep_open(count=2)
     host.refuses_login = True
 
+    # On the fake host, the command "late" always times out.
     with pytest.raises(SshError, match="did not finish"):
         host.query("late")
     host.run("start", limit=1)
     (idle_session,) = (session for session in host.sessions if "late" not in session.commands_run)
     assert idle_session.commands_run[-1] == "start"
 
+    # Even repeated timeouts close no connection and cause no new login.
     for _ in range(4):
         with pytest.raises(SshError, match="did not finish"):
             host.query("late")
@@ -279,6 +284,7 @@ def test_query_timeout_keeps_connections_and_start_uses_an_idle_one(
 
 
 def test_connection_is_closed_after_its_command_times_out(host: FakeHost) -> None:
+    """`close` leaves a busy connection open, so the connection must be closed later."""
     slow_command = start_slow_command(host)
     host.close()
     host.times_out = True
@@ -441,6 +447,7 @@ def test_command_is_not_sent_if_a_blocker_appears() -> None:
 def test_output_after_the_command_exits_is_read_only_briefly(
     monkeypatch: pytest.MonkeyPatch, keeps_printing: bool, grace_s: float, drain_s: float
 ) -> None:
+    """The channel never reaches EOF, so the call returns only if the one finite limit works."""
     monkeypatch.setattr(client, "GRACE_S", grace_s)
     monkeypatch.setattr(client, "DRAIN_S", drain_s)
     exit_code, *_ = client._read_until_exit(EndlessOutputChannel(keeps_printing), deadline=math.inf)
@@ -449,6 +456,7 @@ def test_output_after_the_command_exits_is_read_only_briefly(
 
 
 def test_output_that_arrives_with_the_exit_code_is_read() -> None:
+    """The channel's first poll is empty, and its second poll delivers "x" on stdout."""
     channel = LateOutputChannel()
     assert client._read_until_exit(channel, deadline=math.inf) == (0, "", "x")
     assert channel.poll_count == 3  # polling stops at the first empty poll after EOF
@@ -525,7 +533,10 @@ def test_session_timeout_after_the_login_is_reported() -> None:
 
 
 def test_remote_program_responds_to_input_until_it_exits() -> None:
-    """The tool talks to the guard script on a broker's host in this way."""
+    """The tool talks to the guard script on a broker's host in this way.
+
+    The server echoes its input, so the program prints each line that it is sent.
+    """
     with logged_in(EchoServer()) as session:
         program = RemoteProgram(session, "guard", "script\nresting\n")
         assert program.prints("resting", limit=10)
@@ -539,6 +550,7 @@ def test_remote_program_responds_to_input_until_it_exits() -> None:
         assert not program.prints("resting", limit=3600)
         program.say("resting")
 
+        # A program cannot be launched at all if its channel does not open.
         with pytest.raises(SshError, match="`guard` was not sent: the host closed") as raised:
             RemoteProgram(make_session(FakeTransport(can_open=False)), "guard", "")
     assert raised.value.code == "ssh-unreachable"

@@ -59,6 +59,7 @@ def home_with_and_without_ssh(request: pytest.FixtureRequest, tmp_path: Path) ->
 
 
 def test_unconfigured_host_gets_the_defaults(home_with_and_without_ssh: Home) -> None:
+    """The fixture sets SSH_AUTH_SOCK=/agent. `ACCOUNT` is the user who runs the tests."""
     target = home_with_and_without_ssh.config().host("n1")
     assert target.address == "n1"
     assert target.port == 22
@@ -83,8 +84,10 @@ def test_user_variable_is_the_default_login_name(home: Home) -> None:
         config = SshConfig({"HOME": str(home.directory), "USER": variable_value})
         assert config.host("n1").user == user
     assert home.config(LOGNAME="kafka").host("n1").user == "kafka"  # cron sets no USER
+    # ssh needs no -l option if USER is the account's own name.
     assert "-l" not in home.config(USER=ACCOUNT.pw_name).host("n1").options
 
+    # A User line in the SSH configuration takes precedence over the variable.
     home.write("Host n1\n User ops")
     assert SshConfig({"HOME": str(home.directory), "USER": "kafka"}).host("n1").user == "ops"
 
@@ -134,6 +137,7 @@ def test_ssh_config_options_are_honoured(home_with_and_without_ssh: Home) -> Non
     assert target.methods == {"publickey", "keyboard-interactive"}
     assert target.family == socket.AF_INET
     assert target.known_as == ("alias",)
+    # The whole login may take 25 s longer than ConnectTimeout.
     assert target.timeouts == Timeouts(connect=5, login=30)
 
 
@@ -156,6 +160,7 @@ def test_command_line_overrides_the_ssh_config(home_with_and_without_ssh: Home) 
     assert target.port == 9
     assert target.timeouts == Timeouts(connect=120, login=120, session=120)
 
+    # A configuration file given on the command line replaces the default file.
     other_options = SshOptions(config=home_with_and_without_ssh.write("Port 8", name="other"))
     assert home_with_and_without_ssh.config(other_options).host("n1").port == 8
 
@@ -172,6 +177,7 @@ def test_missing_ssh_binary_gets_a_warning_and_a_fallback(home_with_and_without_
 
 @needs_ssh
 def test_paths_that_ssh_leaves_unexpanded_are_expanded(home: Home) -> None:
+    """The fixture sets KEYS=/keys. %n is the host, n1, and %j is empty without a jump host."""
     (home.directory / "revoked").touch()
     target = home.resolve(
         'IdentityFile "${KEYS}/a b"\nIdentityFile none\nCertificateFile ~/%n-%%%j\n'
@@ -192,6 +198,7 @@ def test_paths_are_not_expanded_twice(home: Home) -> None:
 
 @needs_ssh
 def test_identity_file_expands_the_connection_hash_token(home: Home) -> None:
+    """%C is a SHA-1 hash that covers the user name, so two users get different paths."""
     keys = {
         home.resolve(f"Host n1\n User {user}\n IdentityFile /keys/%C\nControlPath none").keys
         for user in ("you", "me")
@@ -247,6 +254,7 @@ def test_non_utf_8_comment_is_tolerated(home_with_and_without_ssh: Home) -> None
 
 @needs_ssh
 def test_each_host_is_resolved_once_per_run(home: Home) -> None:
+    """ssh runs the `Match exec` command on every lookup, which logs the host's name."""
     lookup_log = home.directory / "count"
     home.write(f'Match exec "echo %n >>{lookup_log}"\nHost n1 n2\n ProxyJump n3')
     config = home.config()
@@ -367,6 +375,7 @@ def test_file_in_an_overridden_home_is_used_if_it_exists(home: Home) -> None:
 def test_manual_ssh_command_omits_the_files_of_the_default_home(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The passwd entry is patched to agree with $HOME, so ssh finds the files without options."""
     account = pwd.struct_passwd((*ACCOUNT[:5], str(home.directory), ACCOUNT.pw_shell))
     monkeypatch.setattr(pwd, "getpwuid", lambda _uid: account)
     assert home.config().host("n1").typed() == "ssh n1"
@@ -386,10 +395,12 @@ def test_symlink_to_the_default_home_is_not_treated_as_an_override(tmp_path: Pat
 
 
 def test_invalid_host_name_never_reaches_a_shell(home: Home) -> None:
+    """If ssh were given the name, the `Match exec` command would create a file."""
     for name in ("-oProxyCommand=x", "a;b", "a b", "a\x1bb", "$(x)", "", "a\n", "`x`"):
         with pytest.raises(UsageError, match="is not a host name"):
             home.resolve(f"Match exec 'touch {home.directory}/%n'\n Port 1", name)
         with pytest.raises(UsageError, match="is not a host name"):
             SshOptions(template="{host}").name(name, broker_id=1)
         assert list(home.directory.iterdir()) == [home.ssh_directory], name
+    # A valid name is accepted.
     assert SshOptions(template="{host}.x-{id}").name("n1", broker_id=7) == "n1.x-7"

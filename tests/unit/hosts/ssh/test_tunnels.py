@@ -60,6 +60,7 @@ class FakeSshHost:
 def test_bootstrap_server_shares_a_tunnel_only_if_ssh_host_has_no_id(
     tmp_path: Path, template: str, is_shared: bool
 ) -> None:
+    """A bootstrap server's node ID is unknown, so a template with {id} cannot apply to it."""
     argv = ["--bootstrap-server", "kafka1:9092", "--over-ssh", f"--ssh-host={template}"]
     environ = {"HOME": str(tmp_path)}
     setup = make_setup(
@@ -72,6 +73,7 @@ def test_bootstrap_server_shares_a_tunnel_only_if_ssh_host_has_no_id(
 
 
 def test_kafka_requests_are_tunnelled_through_the_listeners_host(tmp_path: Path) -> None:
+    """One fake Kafka serves both names, so only the SSH host decides if a request succeeds."""
     with FakeKafka() as node:
         port = node.address[1]
         servers = f"kafka1:{port},kafka2:{port}"

@@ -19,6 +19,7 @@ def parse_tls_listeners(headings, properties, hidden=()):
 
 
 def test_addresses_and_advertised_names_come_from_the_settings():
+    """The helper makes BROKERS the inter-broker listener and CONTROLLER the controller's."""
     properties = {
         "listeners": "clients://:9094,BROKERS://[::1]:9092",
         "advertised.listeners": "CLIENTS://kafka1:443",
@@ -33,6 +34,7 @@ def test_addresses_and_advertised_names_come_from_the_settings():
 
 
 def test_controller_is_verified_by_its_name_in_the_quorum():
+    """The helper configures node 1, which controller.quorum.voters lists as 1@voter1:9093."""
     properties = {"listeners": "CONTROLLER://0.0.0.0:9093"}
     (listener,) = parse_tls_listeners(["CONTROLLER server"], properties)
     assert listener.advertised_host == "voter1"
@@ -43,6 +45,7 @@ def test_controller_is_verified_by_its_name_in_the_quorum():
 
 
 def test_advertised_name_from_a_provider_is_not_replaced_by_the_bound_address():
+    """A ``hidden`` setting comes from a config provider, so its value is unknown."""
     properties = {"listeners": "A://127.0.0.1:9094"}
     (listener,) = parse_tls_listeners(["A server"], properties, hidden=["advertised.listeners"])
     assert listener.advertised_host == ""

@@ -119,9 +119,11 @@ def host(tmp_path):
     ],
 )
 def test_file_and_jars_of_the_unit_are_checked(host, unit, is_stopped):
+    """Every unit starts the release `new`. @ is the host's directory; @/kafka links to @/new."""
     host.start_old_release()
     settings = host.check_unit(*unit, is_stopped=is_stopped).settings
 
+    # The fake Java reports the content of the properties file, which is the release's name.
     assert settings.values["file"] == "new"
     assert settings.is_path_certain is True
     assert f"{host.directory}/new/libs/* StartCheck" in settings.values["arguments"]
@@ -159,6 +161,7 @@ def test_overrides_come_from_the_unit_if_they_are_plain(host, arguments, expecte
     ids=["unrelated setting", "commands that create no file", "template renderer", "bind mount"],
 )
 def test_missing_file_is_refused_unless_the_start_may_provide_it(host, line, is_refused):
+    """config/kraft/server.properties does not exist. If not refused, it is left unchecked."""
     host.start_old_release()
     result = host.check_unit(
         f"ExecStart=@/kafka/{START_SCRIPT} @/kafka/config/kraft/server.properties", line
@@ -206,6 +209,7 @@ def test_generated_file_is_checked_unless_a_link_has_been_switched(
 
 
 def test_file_outside_the_release_is_checked_although_the_unit_edits_it(host):
+    """The upgrade from version 3 does not replace this file, so its content ("a") is checked."""
     (host.directory / "a.properties").write_text("a")
     host.start_old_release(file="@/a.properties", jar="@/kafka/libs/kafka_2.13-3.jar")
     unit = (
@@ -244,18 +248,25 @@ def test_missing_file_is_refused_if_the_start_command_cannot_generate_it(host, s
 def test_path_is_uncertain_if_an_opaque_command_may_use_another_file(
     host, command, file, is_certain
 ):
+    """Neither command reveals its properties file, so the running process's ``file`` is used.
+
+    A relative path, or a path into one of several releases, may change at the next start. A path
+    through the symlink @/kafka, or outside any release, stays the same.
+    """
     (host.directory / "a.properties").write_text("a")
     host.start_old_release(file)
     assert host.check_unit(f"ExecStart={command}").settings.is_path_certain == is_certain
 
 
 def test_file_in_the_only_release_is_certain(host):
+    """Without its start script, `new` is not a release that the init script could switch to."""
     (host.directory / "new" / START_SCRIPT).unlink()
     host.start_old_release()
     assert host.check_unit("ExecStart=/etc/init.d/kafka start").settings.is_path_certain
 
 
 def test_relative_class_path_is_found_after_the_process_has_exited(host):
+    """The process runs in the directory `old`, with a class path under bin/../libs."""
     host.start_old_release(PROPERTIES)
     settings = host.check_unit("ExecStart=/usr/local/bin/run-kafka", is_stopped=True).settings
     assert f"{host.directory}/old/libs/* StartCheck" in settings.values["arguments"]
@@ -277,6 +288,7 @@ def test_new_confluent_release_is_checked_with_its_own_jars(host, is_stopped):
 
 
 def test_unrelated_program_does_not_select_the_jars_of_a_confluent_package(host):
+    """A Confluent package keeps its scripts in /usr/bin, but nohup is not one of them."""
     host.write("usr/bin/nohup", "")
     host.write("usr/share/java/kafka/kafka_2.13-4.jar", "")
     host.start_old_release()
@@ -304,6 +316,7 @@ def test_unrelated_program_does_not_select_the_jars_of_a_confluent_package(host)
     ],
 )
 def test_format_command_may_have_continuation_lines(host, lines, is_checked):
+    """The file is checked if ExecStartPre only formats storage, but not if it writes the file."""
     host.write("format", " \\\n    ".join(lines))
     host.start_old_release()
     result = host.check_unit(

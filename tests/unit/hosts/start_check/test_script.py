@@ -194,6 +194,7 @@ def test_java_runs_in_the_nodes_working_directory_if_that_exists(
 
 
 def test_another_java_is_used_if_an_update_removed_the_running_one(node: FakeNode) -> None:
+    """No check is skipped, which shows that the Java on the PATH has run."""
     java = install_new_java(node.directory)
     node.java.unlink()
     output = run_query(
@@ -222,6 +223,7 @@ def test_a_program_is_safe_if_only_root_can_change_it(tmp_path: Path) -> None:
     (libs / "kafka.jar").touch()
     assert is_safe(libs)
 
+    # The jar, its directory and the parent must each be owned and writable by root alone.
     for path in (libs / "kafka.jar", libs, libs.parent):
         os.chown(path, NOBODY_ID, NOBODY_ID)
         assert not is_safe(libs)
@@ -236,6 +238,7 @@ def test_a_program_is_safe_if_only_root_can_change_it(tmp_path: Path) -> None:
     assert not is_safe(libs)
 
     libs.chmod(0o755)
+    # The same applies to the directory of a symlink's target.
     link_target_directory = tmp_path / "b"
     link_target_directory.mkdir()
     (link_target_directory / "a.jar").touch()
@@ -259,6 +262,7 @@ def test_incomplete_output_is_unchecked(node: FakeNode, output: str) -> None:
 
 
 def test_output_of_the_nodes_program_cannot_add_other_keys(node: FakeNode) -> None:
+    """Only the script may report `needs_java`, which would mark the node as unchecked."""
     assert not node.check(f"needs_java /a\n{PASSING_OUTPUT}").unchecked
 
 
@@ -278,6 +282,7 @@ def test_check_uses_the_kafka_installation_that_starts_next(node: FakeNode) -> N
 
 def test_check_is_repeated_only_after_a_change(node: FakeNode) -> None:
     previous_result = node.check(PASSING_OUTPUT)
+    # Nothing has changed, so the passing result is reused and Java does not run again.
     assert not node.check(REJECTING_OUTPUT, previous_result).broken
     assert node.java_run_count == 1
 
@@ -347,6 +352,7 @@ def test_start_script_may_prepare_a_new_directory(node: FakeNode, unit: str) -> 
 
 
 def test_file_unreadable_to_another_user_is_reported_as_denied() -> None:
+    """The file lists the log directories, so their check is denied along with the settings."""
     response = "lacks_access yes\nunchecked its properties file cannot be read\nend"
     result = judge_configuration(response, Configuration())
 
@@ -447,6 +453,7 @@ def check_with_old_java(node: FakeNode, unit: str) -> Configuration:
 def test_a_java_that_is_too_old_is_fatal_unless_the_next_start_may_use_another(
     node: FakeNode, unit: str, has_new_java: bool, is_broken: bool, is_unchecked: bool
 ) -> None:
+    """The node runs Java 11 from {directory}/bin, but the installed Kafka needs Java 17."""
     directory = node.directory
     (directory / "defaults").write_text(f'JAVA_HOME="{directory}/jvm/17"\n')
     if has_new_java:
@@ -458,6 +465,7 @@ def test_a_java_that_is_too_old_is_fatal_unless_the_next_start_may_use_another(
 
 
 def test_an_edited_kafka_server_start_may_choose_a_newer_java(node: FakeNode) -> None:
+    """The check cannot tell which Java the script picks, so it only names the candidate."""
     java = install_new_java(node.directory)
     write_script(node.directory / "kafka-server-start.sh", f"export JAVA_HOME={java.parents[1]}")
     result = check_with_old_java(node, unit="Environment=")
@@ -488,6 +496,7 @@ def test_the_configuration_can_be_checked_after_the_process_has_exited(tmp_path:
     assert judge_configuration(output, Configuration()).broken == CONFIG_ERROR
     assert (tmp_path / "java_input").read_text().split() == ["changed=yes"]
     assert "stopped" in node.check_flags
+    # `FakeNode` ran with these two overrides, and with a password override that is dropped.
     assert node.check_flags[-2:] == ["--override=a=b", "--override=c=d"]
 
 
