@@ -130,6 +130,7 @@ def test_registrations_are_read_with_mutual_tls_and_digest_authentication(
 def test_server_with_an_unknown_ca_or_a_wrong_host_name_is_rejected(
     harness: ZooKeeperChroot,
 ) -> None:
+    # Write other.pem, a CA that did not issue the server's certificate.
     CertificateAuthority(harness.directory, "other")
     # inet_aton resolves this three-part form to the same address, but the certificate lacks it.
     third_octet = int(harness.address.split(".")[2])

@@ -90,9 +90,13 @@ def assert_roll_needs_allow_downtime(lab: KraftLab, *options: str) -> None:
 
 @on_labs("kraft_lab", {"brokers": 1, "combined": True})
 def test_single_combined_node_is_restarted_only_with_allow_downtime(kraft_lab: KraftLab) -> None:
+    """One node is both the only broker and the only controller, so its restart is an outage. The
+    roll is refused at first, and succeeds with --allow-downtime."""
     assert_roll_needs_allow_downtime(kraft_lab)
 
 
 @on_labs("kraft_lab", {"controllers": 1})
 def test_the_only_controller_is_restarted_only_with_allow_downtime(kraft_lab: KraftLab) -> None:
+    """The quorum is unavailable while its only controller restarts. A roll of all nodes is
+    therefore refused at first, and succeeds with --allow-downtime."""
     assert_roll_needs_allow_downtime(kraft_lab, "--roles", "all", *CONTROLLER_COMMANDS)

@@ -48,11 +48,15 @@ def assert_nothing_differs(lab, *options):
     *({"version": version, "controllers": 1} for version in ("3.9", "4.1", "4.4")),
 )
 def test_unchanged_kraft_cluster_shows_no_difference(kraft_lab):
+    """No properties file was edited since the brokers started. A dry run must report that no
+    setting differs between the files and the running brokers."""
     assert_nothing_differs(kraft_lab)
 
 
 @on_labs("lab", {"version": "2.8"}, {})
 def test_unchanged_zookeeper_cluster_shows_no_difference(lab):
+    """No properties file was edited since the brokers started, so a dry run must report that no
+    setting differs. `{}` selects the lab's default Kafka version."""
     assert_nothing_differs(lab)
 
 

@@ -56,11 +56,13 @@ def test_canary_chosen_at_the_prompt_watches_clients_and_the_roll_finishes(
 
 
 def test_client_lockout_is_limited_to_one_broker_until_it_is_fixed(kraft_lab: KraftLab) -> None:
-    """After its restart, a broker no longer offers the SASL mechanism that the clients use."""
+    """After its restart, a broker no longer offers the SASL mechanism that the clients use. The run
+    must detect the stalled clients, and restart no other broker until that one is fixed."""
     bad_settings = {host: other_sasl_mechanism(host) for host in kraft_lab.hosts}
     arguments = (*ROLL, "--no-confirm", "--unhealthy-time-limit", "45")
     with misconfigured(kraft_lab, bad_settings):
         run = kraft_lab.launch(*arguments, "--watch-clients")
+        # The clients stall once the restarted broker "leads N partitions again".
         run.wait_for("partitions again", ROLL_TIMEOUT)
         elected_at = time.monotonic()
         run.wait_for(f"[{STALLED}]", ROLL_TIMEOUT)
@@ -79,6 +81,7 @@ def test_client_lockout_is_limited_to_one_broker_until_it_is_fixed(kraft_lab: Kr
 
     # Leaving `misconfigured` restored the files and restarted the broker, as the guide advises.
     resume_arguments = shlex.split(first_run.commands[-1])
+    # Drop the program name from the printed resume command.
     resume_arguments = resume_arguments[resume_arguments.index("-t") :]
     result = kraft_lab.run(*resume_arguments, "--check-interval", "1", timeout=ROLL_TIMEOUT)
 

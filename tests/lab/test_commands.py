@@ -48,7 +48,8 @@ def test_broker_is_started_even_if_the_while_stopped_command_fails(
 def test_broker_is_started_whether_or_not_its_host_reboots(
     kraft_lab: KraftLab, mode: str, expected_error: str
 ) -> None:
-    """``mode`` is what the host's `reboot` command does. Only "normal" reboots the host."""
+    """The host's `reboot` command succeeds without rebooting ("nothing"), fails, or works
+    ("normal"). The broker is started in each case, but the run succeeds only after a reboot."""
     kraft_lab.hosts[0].service.reboot_mode = mode
 
     result = roll(kraft_lab, "--reboot", "--broker-ids", "1", "--task-timeout", "10")
@@ -103,11 +104,13 @@ def test_no_broker_is_stopped_while_the_check_command_fails(
 def test_impossible_downgrade_is_reported_before_the_start(
     kraft_lab: KraftLab,
 ) -> None:
-    """A symlink to a directory of jars stands in for the installed package."""
+    """Broker 1 is downgraded from Kafka 4.4 to 4.1, which cannot read the cluster's newer metadata
+    format. The tool must warn before it tries the start, and name the version to reinstall."""
     host = kraft_lab.hosts[0]
     arguments = ("--unhealthy-time-limit", "20", "--broker-ids", "1")
     old_jars = fetch_jars("4.1").directory
     new_jars = fetch_jars("4.4").directory
+    # A symlink to a directory of jars stands in for the installed package.
     (host.directory / "kafka").symlink_to(new_jars)
     launcher = host.directory / LAUNCH_SCRIPT
     launcher.write_text(

@@ -63,6 +63,9 @@ def test_containers_are_restarted_one_at_a_time_with_controlled_shutdowns(
 
 
 def test_upgrade_that_keeps_the_properties_file_succeeds(container_lab: ContainerLab) -> None:
+    """`true` stands in for an upgrade that changes no file. The roll must succeed without reporting
+    the container's configuration as unchecked."""
+    # Run the real configuration check, which the lab skips by default.
     container_lab.host(2).service.reads_configuration = True
 
     result = roll(container_lab, *COMMANDS, "--broker-ids", "2", "--while-stopped", "true")
@@ -84,7 +87,9 @@ def test_documented_podman_commands_restart_a_broker(container_lab: ContainerLab
 
 
 def test_broken_setting_stops_no_broker(container_lab: ContainerLab, properties: Path) -> None:
-    """The file is replaced, as by an editor, so the running container still sees the old one."""
+    """Broker 2's properties file is replaced by one with an invalid setting. The running container
+    still sees the old file, but its next start would use the new one, so the roll is refused."""
+    # Run the real configuration check, which the lab skips by default.
     container_lab.host(2).service.reads_configuration = True
     edited_file = properties.with_suffix(".new")
     edited_file.write_text(properties.read_text() + INVALID_SETTING)

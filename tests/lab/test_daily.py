@@ -218,6 +218,8 @@ class TestZooKeeper:
 
         assert result.exit_code == 0, result.output
         assert lab.observer.restarted() == [3]
+        # `launch_live` uses a terminal. The tool must show its live progress there, and restore the
+        # terminal on exit.
         assert run.terminal_problem == ""
 
     def test_tasks_run_around_the_stop(self, lab: Lab, tmp_path: Path) -> None:

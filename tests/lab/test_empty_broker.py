@@ -103,6 +103,8 @@ def test_swapped_log_directory_aborts_the_roll_and_recovery_restores_every_recor
 
 
 def test_swapped_directories_are_accepted_if_every_partition_has_other_replicas(cluster):
+    """The --while-stopped command moves each log directory to old-data, and leaves an empty one.
+    Each broker copies its records back from the other replicas, so the roll succeeds."""
     write_records(cluster, TOPIC)
 
     result = cluster.run(*ARGUMENTS, "--while-stopped", swap_command(cluster), timeout=400)
@@ -129,6 +131,8 @@ def test_plain_roll_with_single_replicas_finishes_under_writes(cluster):
 
 @pytest.mark.parametrize("cluster", ["kraft"], indirect=True)
 def test_topic_recreated_during_the_restart_is_not_reported_as_data_loss(cluster):
+    """A topic is deleted and recreated while broker 1, the only replica of one partition, is down.
+    Its records are gone, but not because of the restart, so the roll must succeed."""
     create_single_replica_topic(cluster)
     write_records(cluster, UNREPLICATED_TOPIC)
     host = cluster.hosts[0]
@@ -138,6 +142,7 @@ def test_topic_recreated_during_the_restart_is_not_reported_as_data_loss(cluster
     wait_for("broker 1 has stopped", lambda: host.call_times("service kafka start"), timeout=90)
     with cluster.admin() as admin:
         admin.delete_topics([UNREPLICATED_TOPIC])
+        # Let the deletion finish before the name is reused.
         time.sleep(2)
         # Kafka rejects a partition whose only broker is down, so the new one has two replicas.
         admin.create_topics({UNREPLICATED_TOPIC: {"assignments": {0: [1, 2]}}})

@@ -81,7 +81,8 @@ def test_host_reports_stopping_only_during_a_controlled_shutdown(
 def test_full_roll_restarts_the_quorum_leader_last_among_voters_and_loses_nothing(
     kraft_lab: KraftLab,
 ) -> None:
-    """Afterwards, every partition is also back on its preferred leader."""
+    """All nodes are rolled under writes: the quorum's followers, its leader, and then any separate
+    brokers. No record may be lost, and every partition must end up on its preferred leader."""
     expected_order = [host.id for host in (*followers_of(kraft_lab), leader_of(kraft_lab))]
     if not kraft_lab.combined:
         expected_order += [host.id for host in kraft_lab.hosts]
@@ -166,6 +167,8 @@ def coordinator_of_lock(lab: KraftLab) -> Host:
 
 
 def test_lock_survives_the_restart_of_its_group_coordinator(kraft_lab: KraftLab) -> None:
+    """The lock is a consumer group, and a run stops the broker that coordinates this group. The run
+    must keep the lock, so a second run is refused and the first one finishes."""
     host = coordinator_of_lock(kraft_lab)
     planned_id, unplanned_id = [broker.id for broker in kraft_lab.hosts if broker is not host]
     # Block the start command, so that the coordinator stays down while a second run is tried.
@@ -177,6 +180,7 @@ def test_lock_survives_the_restart_of_its_group_coordinator(kraft_lab: KraftLab)
     refused_run = kraft_lab.run(*QUICK_CHECKS, "--broker-ids", str(unplanned_id), timeout=60)
 
     assert refused_run.exit_code == ExitCode.LOCKED, refused_run.output
+    # The message identifies the first run. "20" is the start of the year in its timestamp.
     assert f"pid {run.pid}, since 20" in refused_run.stderr, refused_run.output
     host.service.hold = None
     assert_complete_roll(kraft_lab, run.finish(ROLL_TIMEOUT), [host.id, planned_id])
@@ -185,7 +189,10 @@ def test_lock_survives_the_restart_of_its_group_coordinator(kraft_lab: KraftLab)
 def test_after_a_kill_the_next_run_reports_the_stopped_lock_coordinator(
     kraft_lab: KraftLab,
 ) -> None:
+    """The lock is a consumer group. A run stops the broker that coordinates this group, and is
+    killed before the broker starts. The next run must still warn that this broker may be down."""
     host = coordinator_of_lock(kraft_lab)
+    # The start command hangs without starting the broker.
     host.service.start_mode = "stuck"
     run = kraft_lab.launch(*QUICK_CHECKS, "--broker-ids", str(host.id))
     wait_for_call(host, START)

@@ -33,6 +33,8 @@ def sample(time: float, pid: int | None, reading: Reading) -> ClusterSample:
 
 
 def test_broker_is_down_until_its_new_process_reports_running() -> None:
+    """The old process is gone at time 2, and the new one appears at 3 and reports RUNNING at 6. The
+    stale RUNNING reading of the old process must not shorten that downtime."""
     old_reading = Reading(OLD_PID, state=RUNNING)
     history = [
         sample(time=0, pid=OLD_PID, reading=old_reading),
@@ -62,6 +64,7 @@ def test_frozen_broker_comes_back_as_the_same_process() -> None:
 
 
 def test_voter_is_down_until_it_follows_but_not_during_an_election() -> None:
+    # An election turns the leader into a candidate, but its process keeps running.
     history = [
         sample(time=0, pid=OLD_PID, reading=Reading(OLD_PID, raft="leader")),
         sample(time=4, pid=OLD_PID, reading=Reading(OLD_PID, raft="candidate")),
@@ -70,6 +73,7 @@ def test_voter_is_down_until_it_follows_but_not_during_an_election() -> None:
 
     # The voter is restarted, and its new process does not follow a leader yet.
     history += [
+        # This reading is stale: it still comes from the old process.
         sample(time=5, pid=NEW_PID, reading=Reading(OLD_PID)),
         sample(time=6, pid=NEW_PID, reading=Reading(NEW_PID, raft="unattached")),
     ]

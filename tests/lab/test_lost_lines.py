@@ -139,6 +139,8 @@ def test_broker_is_left_stopped_if_an_upgrade_drops_its_retention(cluster, tmp_p
 
 @on_kafka_4
 def test_broker_is_stopped_again_if_its_start_script_drops_its_retention(cluster, tmp_path):
+    """Broker 1 loses its retention setting during the start, too late for a check of the file. The
+    tool must stop the broker before Kafka's default retention deletes the ten-day-old records."""
     host = cluster.hosts[0]
     launcher = host.directory / LAUNCH_SCRIPT
     original = launcher.read_text()
@@ -147,6 +149,7 @@ def test_broker_is_stopped_again_if_its_start_script_drops_its_retention(cluster
 
     result = cluster.run(*ARGUMENTS)
 
+    # Restore the script before the recovery steps, or their start would delete the line again.
     assert_nothing_is_lost(
         cluster, result, tmp_path, before_repair=lambda: launcher.write_text(original)
     )
@@ -154,6 +157,8 @@ def test_broker_is_stopped_again_if_its_start_script_drops_its_retention(cluster
 
 @on_kafka_4
 def test_broker_is_stopped_again_if_the_upgrade_starts_it_without_its_retention(cluster, tmp_path):
+    """The upgrade deletes broker 1's retention setting, and starts the broker itself. The tool must
+    stop the broker before Kafka's default retention deletes the ten-day-old records."""
     upgrade = f"{drop_retention_command(cluster.hosts[0])} && {START}"
     result = cluster.run(*ARGUMENTS, "--while-stopped", upgrade)
     assert_nothing_is_lost(cluster, result, tmp_path)
@@ -180,6 +185,8 @@ def test_broker_without_its_retention_is_stopped_before_its_start_command_exits(
 def test_zookeeper_broker_with_jmxproxy_is_stopped_if_it_loses_its_retention(
     lab, lab_cache, tmp_path
 ):
+    """The upgrade deletes broker 1's retention setting, and the broker starts without it. The tool
+    must stop the broker before Kafka's default retention deletes the ten-day-old records."""
     lab_cache.discard_after_test()
     write_old_records(lab)
     host = lab.hosts[0]
@@ -194,6 +201,8 @@ def test_zookeeper_broker_with_jmxproxy_is_stopped_if_it_loses_its_retention(
 
 
 def test_broker_in_a_container_is_stopped_if_it_loses_its_retention(lab_cache, tmp_path):
+    """The upgrade deletes broker 1's retention setting, so Kafka's default would delete the
+    ten-day-old records. The run must abort with the broker stopped and every record intact."""
     if reason := why_no_containers():
         pytest.skip(reason)
     lab = lab_cache.hold("containers", ContainerLab)
@@ -242,6 +251,8 @@ def test_retry_is_refused_after_the_broker_was_started_externally(cluster, tmp_p
 
 @on_kafka_4
 def test_roll_is_refused_until_a_deleted_setting_is_restored(cluster):
+    """Broker 1's file lacks first its retention setting, and then log.dirs. A restart would lose
+    data in both cases, so no broker is restarted."""
     host = cluster.hosts[0]
     original_text = properties(host).read_text()
     pids = cluster.pids()
@@ -252,6 +263,7 @@ def test_roll_is_refused_until_a_deleted_setting_is_restored(cluster):
         assert f"`{line.strip()}` is gone" in result.output, result.output
     assert cluster.pids() == pids
 
+    # With the file restored, the check passes, even for a roll with a command and a reboot.
     properties(host).write_text(original_text)
     result = cluster.run(*ARGUMENTS, "--while-stopped", "true", "--reboot", timeout=400)
     assert result.exit_code == 0

@@ -31,6 +31,8 @@ def expected_restart_order(lab: KraftLab) -> list[int]:
 @on_labs("kraft_lab", {"agents": "new"}, {"agents": "old"})
 @pytest.mark.parametrize("source", ["jolokia", "prometheus"])
 def test_full_kraft_roll_works_with_each_metrics_agent(kraft_lab: KraftLab, source: str) -> None:
+    """The nodes run Jolokia 2 and JMX exporter 1.0 ("new"), or Jolokia 1.7 and JMX exporter 0.20
+    ("old"). The roll must read its metrics from ``source``, and never query JMXProxy."""
     order = expected_restart_order(kraft_lab)
 
     result = roll(kraft_lab, "--roles", "all", *CONTROLLER_COMMANDS, "--metrics", source)
@@ -71,6 +73,8 @@ def test_metrics_over_ssh_need_only_the_ssh_and_broker_ports(
 
 
 def test_roll_needs_only_the_ssh_and_zookeeper_ports(lab: Lab, tmp_path: Path) -> None:
+    """A firewall lets the tool reach only SSH and ZooKeeper, and logs each port that it blocks.
+    With --metrics-over-ssh, the roll still restarts every broker."""
     assert_roll_through_ssh(lab, tmp_path, order=[1, 2, 3], open_port=ZOOKEEPER_PORT)
     # The tool also tries the brokers' port, but works without it.
     assert refused_ports(tmp_path) == {KAFKA_PORT}

@@ -69,7 +69,8 @@ def wait_for_kraft(lab: Lab) -> None:
 
 
 def test_roll_migrates_zookeeper_brokers_to_kraft(begin_migration: BeginMigration) -> None:
-    """A broker in KRaft mode does not register in ZooKeeper, so no registration may remain."""
+    """The brokers run in ZooKeeper mode, and their files are switched to KRaft mode. The roll must
+    restart them one at a time without data loss, and leave none registered in ZooKeeper."""
     lab = begin_migration(Mode.MIGRATING, controllers=1)
     lab.configure(Mode.KRAFT)
 
@@ -77,6 +78,7 @@ def test_roll_migrates_zookeeper_brokers_to_kraft(begin_migration: BeginMigratio
 
     assert_lossless_roll(lab, result, produced)
     assert lab.observer.max_down_at_once() == 1
+    # The cluster became healthy again between one restart and the next.
     assert min(lab.observer.healthy_durations()) > 0
     assert lab.registered() == []
 
@@ -143,7 +145,8 @@ def test_run_over_zookeeper_locks_out_runs_over_kafka_once_kraft_leads(
 def test_interrupted_migration_roll_continues_with_its_resume_command(
     begin_migration: BeginMigration,
 ) -> None:
-    """`registered` lists the brokers in ZooKeeper, which are those that have not migrated yet."""
+    """A roll that moves the brokers to KRaft mode gets SIGTERM while broker 1 starts. Its resume
+    command must migrate brokers 2 and 3, without restarting broker 1 again."""
     lab = begin_migration(Mode.MIGRATING, controllers=1)
     lab.configure(Mode.KRAFT)
     run = lab.launch(*QUICK_CHECKS, *kafka_options(lab))
@@ -152,6 +155,7 @@ def test_interrupted_migration_roll_continues_with_its_resume_command(
     interrupted_run = run.finish(ROLL_TIMEOUT)
     assert interrupted_run.exit_code == 128 + signal.SIGTERM, interrupted_run.output
     assert lab.observer.restarted() == [1]
+    # Only the brokers that have not migrated yet are registered in ZooKeeper.
     assert lab.registered() == [2, 3]
 
     (resume_command,) = interrupted_run.commands
@@ -163,6 +167,8 @@ def test_interrupted_migration_roll_continues_with_its_resume_command(
 
 
 def test_rollback_to_zookeeper_mode_works_over_kafka(begin_migration: BeginMigration) -> None:
+    """The brokers are first moved to KRaft mode by hand. Their files are then reverted to ZooKeeper
+    mode (`MIGRATING`), and a roll with --bootstrap-server must apply that without data loss."""
     lab = begin_migration(Mode.MIGRATING, controllers=1)
     lab.configure(Mode.KRAFT)
     for host in lab.hosts:

@@ -58,6 +58,8 @@ def test_batched_kraft_roll_through_a_jump_host_survives_dropped_connections(
 def test_zookeeper_host_without_sshd_is_reached_through_another_host(
     lab: Lab, tmp_path: Path
 ) -> None:
+    """A firewall allows only SSH, and the ZooKeeper host has no sshd. The SSH config aliases that
+    host to broker 1's, so the roll tunnels to ZooKeeper from there and tries no blocked port."""
     server = lab.zookeeper.partition(":")[0]
     prepend_ssh_config(lab, f"Host {server}", f"HostName {lab.hosts[0].address}")
     env = behind_a_firewall(lab, tmp_path, [SSH_PORT])

@@ -57,11 +57,12 @@ def is_leader(server: ZooKeeperServer) -> bool:
 
 
 def test_one_of_two_concurrent_runs_exits_at_once_and_names_the_other(lab: Lab) -> None:
-    """The race is repeated ten times. The long check interval keeps the winner waiting with the
-    lock, before it stops any broker."""
+    """Two runs race for the lock, ten times over. The loser must exit and report the winner's pid.
+    The long check interval keeps the winner waiting with the lock, before it stops any broker."""
     for _ in range(10):
         runs = [lab.launch(*QUICK_CHECKS, "--check-interval", "60") for _ in range(2)]
         assert wait_until(lambda runs=runs: not all(run.is_running() for run in runs), timeout=30)
+        # If both runs were refused by mistake, give the second one time to exit too.
         time.sleep(1.0)
         (winner,) = [run for run in runs if run.is_running()]
         (loser,) = [run.finish(timeout=1) for run in runs if run is not winner]

@@ -65,6 +65,7 @@ def is_gone(pid: int) -> bool:
     ("config", "expected_hosts"),
     [
         ("Host n3\n  ProxyJump n1", [1, 3]),
+        # The route of n3 must override n4's own port and jump host, which would both fail.
         ("Host n3\n  ProxyJump n1,n4:{port}\nHost n4\n  Port 9\n  ProxyJump n2", [1, 3, 4]),
         ("Host n3\n  ProxyJump n4\nHost n4\n  ProxyJump n1", [1, 3, 4]),
         ("Host n3\n  ProxyCommand none\nHost *\n  ProxyJump n2", [3]),
@@ -147,7 +148,8 @@ def test_proxy_command_runs_in_its_own_session_and_exits_on_close(harness: SshHa
 
 
 def test_host_key_written_by_the_proxy_command_is_trusted(harness: SshHarness) -> None:
-    """FreeIPA's ProxyCommand writes host keys this way."""
+    """The host key is unknown until the ProxyCommand writes it to a known_hosts file, as FreeIPA's
+    does. The 0.3 s delay makes the login fail if the tool reads that file too early."""
     verified_keys = harness.directory / "proven"
     global_known_hosts = harness.directory / "written"
     harness.known_hosts.rename(verified_keys)
@@ -212,7 +214,8 @@ def test_identity_files_are_tried_in_order_without_duplicates(harness: SshHarnes
 
 
 def test_key_that_is_renewed_during_the_run_is_read_again(harness: SshHarness) -> None:
-    """Some certificate tools generate a new key with each certificate."""
+    """The key file is replaced after `harness.host` has loaded it, and the host accepts only the
+    new key. This happens with tools that generate a new key for each certificate."""
     key = harness.key("short-lived")
     harness.configure(f"Host n3\n  IdentityFile {key}\n  IdentitiesOnly yes")
     host = harness.host("n3")
@@ -306,7 +309,9 @@ def test_only_the_configured_agent_is_used_and_it_is_never_forwarded(
 
 
 def test_agent_signs_only_with_accepted_keys_and_may_refuse(harness: SshHarness) -> None:
-    """Each signature may require the user to touch a security key or confirm a prompt."""
+    """The agent has three keys: the host rejects the first, the agent refuses to sign with the
+    second, and the third works. The login must succeed without requesting a signature for the first
+    key, because each signature may prompt the user."""
     unauthorized_key = harness.key("unknown")
     denied_key = harness.key("refuses")
     usable_key = harness.key("right")
@@ -392,6 +397,7 @@ def test_host_certificate_is_accepted_only_from_a_trusted_ca(harness: SshHarness
     harness.known_hosts.write_text(f"@cert-authority * {ca_public_key}\n")
     assert harness.run("n10").output == LOGGED_IN
 
+    # Now the only trusted CA is an unrelated key, which did not sign the host's certificate.
     harness.known_hosts.write_text(f"@cert-authority * {harness.sshd(1).host_key}\n")
     assert "it is signed by an untrusted CA" in login_error(harness, "n10")
 
@@ -409,6 +415,8 @@ def test_known_host_key_type_is_negotiated(harness: SshHarness) -> None:
 
 @pytest.mark.parametrize("file_name", ["config", "else where"])
 def test_printed_ssh_command_logs_in_like_the_tool(harness: SshHarness, file_name: str) -> None:
+    """The SSH config is either the default file (`config=None`), or a file with a space in its
+    name. In both cases, the `ssh` command that the tool prints (`host.typed()`) must log in too."""
     config = (harness.ssh / "config").rename(harness.ssh / file_name)
     options = SshOptions(config=None if file_name == "config" else config)
     host = harness.host("n3", options=options)
@@ -442,7 +450,10 @@ def test_suggested_command_makes_ssh_prompt_for_the_host_key(harness: SshHarness
 def test_missing_algorithm_is_reported_and_adding_it_fixes_the_login(
     tmp_path: Path, setting: str, unsupported_algorithm: str
 ) -> None:
+    """For one setting, sshd offers only an algorithm that the tool lacks. The error suggests an
+    algorithm to add, and the login works once sshd offers that one too."""
     with SshHarness(tmp_path) as harness:
+        # These ciphers need a separate MAC, so that the MACs setting takes effect.
         settings = {"Ciphers": "aes128-cbc,aes256-ctr", setting: unsupported_algorithm}
         sshd = harness.sshd(1, **settings)
         harness.reset(1)

@@ -445,6 +445,8 @@ CASES = [
 
 @pytest.mark.parametrize(("lines", "verdict", "reason"), CASES)
 def test_verdict_matches_kafkas_own_validation(node, lines, verdict, reason):
+    """Each case adds ``lines`` to a valid server.properties. The check must return ``verdict``
+    ("ok", "warned", "refused" or "unchecked"), with a message that contains ``reason``."""
     result = node.check(*lines)
     assert result.startswith(verdict), result
     assert reason in result, result
@@ -452,8 +454,9 @@ def test_verdict_matches_kafkas_own_validation(node, lines, verdict, reason):
 
 @pytest.mark.parametrize("version", POMS)
 def test_every_version_accepts_tls_and_sasl_and_rejects_another_ca(node, version):
-    """ca.pem issued the broker's certificate, and other.pem is an unrelated CA. Java reports an
-    untrusted certificate as a "PKIX" error."""
+    """A broker has a SASL listener, and uses TLS between brokers. The check passes if the broker
+    trusts ca.pem, which issued its certificate. With the unrelated CA other.pem, it reports "PKIX",
+    Java's error for an untrusted certificate."""
     node.start(version=version)
     base_settings = KRAFT if version >= "4" else ZOOKEEPER
     lines = [
@@ -476,6 +479,8 @@ def test_every_version_accepts_tls_and_sasl_and_rejects_another_ca(node, version
 
 
 def test_settings_are_reported_without_secrets(node):
+    """The check reports the settings of the next start. Unknown settings (a typo, a plugin's token)
+    and hidden ones (a password, a value from a config provider) are listed by name."""
     node.start("--override", "num.io.threads=5", "--override", f"ssl.key.password={SECRET}")
     lines = ["num.io.thread=3", "num.partitions=1", "num.partitions=2", f"plugin.token={SECRET}"]
     assert node.check(*lines, FILE_PROVIDER, "broker.rack=${f:{dir}/secrets:right}") == "ok"
@@ -548,6 +553,8 @@ def test_check_is_repeated_only_if_a_store_changes(node):
 
 
 def test_large_trust_store_does_not_crowd_out_the_settings(node):
+    """A trust store has 200 certificates, too many for the host's size-limited response. The store
+    is marked as too large, so that the rest of the response fits and the check passes."""
     bundle = "".join(
         CertificateAuthority(node.directory, "one").file.read_text() for _ in range(200)
     )
@@ -575,6 +582,8 @@ def test_listener_that_already_has_no_key_only_warns(node):
 
 
 def test_check_writes_no_log_and_leaves_no_file(node):
+    """The broker's class path has a Log4j configuration that writes server.log. The check must not
+    create that log or any other file. Only server.properties is new, written by `node.check`."""
     (node.directory / "log4j2.properties").write_text(
         "rootLogger = DEBUG, file\nappender.file.type = File\nappender.file.name = file\n"
         f"appender.file.fileName = {node.directory}/server.log\n"
@@ -594,6 +603,8 @@ def test_kafka_without_the_expected_classes_is_unchecked(node):
 
 
 def test_stopped_node_is_checked_without_its_secret_overrides(node):
+    """A node was started with two --override options. `check_stopped` reuses the thread count but
+    not the password, which is a secret. It must report only real errors in `broken`."""
     node.start("--override", f"ssl.keystore.password={SECRET}", "--override", "num.io.threads=5")
     # The overrides supply the password, and replace the invalid thread count.
     verdict = node.check(TLS_LISTENER, "ssl.keystore.location=broker.p12", "num.io.threads=many")
@@ -682,6 +693,8 @@ def public_jars(node):
 
 @needs_root
 def test_restricted_login_checks_what_it_can_read_and_resolves_no_provider(node, public_jars):
+    """The check runs as an SSH user who is neither root nor the broker's user. It still detects an
+    invalid value, but reports whatever that user cannot verify as unchecked."""
     node.start(classpath=public_jars)
     log_in_as_restricted_user(node)
     assert node.check(TLS_LISTENER, KEY_STORE) == "ok"
@@ -693,6 +706,7 @@ def test_restricted_login_checks_what_it_can_read_and_resolves_no_provider(node,
     password_from_provider = "ssl.keystore.password=${f:{dir}/secrets:wrong}"
     verdict = node.check(TLS_LISTENER, KEY_STORE, FILE_PROVIDER, password_from_provider)
     assert verdict == f"unchecked: {SETTINGS}"
+    # empty/ looks unformatted, but this user cannot tell whether the broker sees the same /tmp.
     assert node.check("log.dirs={dir}/empty") == f"unchecked: {LOG_DIRS}"
 
 
@@ -739,11 +753,16 @@ def test_login_module_that_the_jvm_allows_is_not_refused_for_a_restricted_login(
     entry = f"{JAAS}com.sun.security.auth.module.JndiLoginModule required;"
     assert node.check(SASL_LISTENER, entry) == "ok"
 
+    # As another user, the check must report the module as unchecked instead of broken.
+    # FORCE_RECHECK adds a comment to the file, so that the cached result is not reused.
     log_in_as_restricted_user(node)
     assert node.check(SASL_LISTENER, entry, FORCE_RECHECK) == f"unchecked: {SETTINGS}"
 
 
 def test_missing_log_directory_under_tmp_is_refused(node):
+    """log.dirs names a missing directory under /tmp, where a unit may have private files
+    (PrivateTmp=). This SSH user can see the process's own /tmp, so the directory is reported as
+    missing instead of unchecked."""
     missing_directory = f"/tmp/{node.directory.name}-missing"
     assert "does not exist" in node.check(f"log.dirs={missing_directory}")
 

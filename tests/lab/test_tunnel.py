@@ -75,6 +75,9 @@ def test_metrics_share_one_connection_and_reconnect_after_it_is_cut(
 
 
 def test_closed_port_on_the_host_is_a_refusal(harness: SshHarness) -> None:
+    """SSH to n1 works, but nothing listens on port 1 there. `Refusal.SOURCE` means that the port of
+    the metrics source is closed, while the broker itself may be running."""
+    # Start with the default SSH config, and only n1 in known_hosts.
     harness.reset(1)
     reading = tunnelled_source(harness, port=1).read()
 
@@ -132,6 +135,8 @@ def test_ssh_outage_is_reported_as_an_ssh_error(harness: SshHarness, port: int) 
 def test_frozen_host_times_out_and_is_read_again_after_it_recovers(
     harness: SshHarness, port: int
 ) -> None:
+    """The host's sshd freezes after one successful reading. Both the next reading and its retry
+    must fail within the 2 s timeout, plus 1 s of slack. Readings work again once sshd resumes."""
     harness.reset(1)
     source = tunnelled_source(harness, port, timeout=2)
     assert source.read().metrics is not None

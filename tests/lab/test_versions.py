@@ -42,11 +42,13 @@ def assert_safe_roll(lab: BaseLab, *arguments: str) -> CompletedRun:
 
 @on_labs("lab", {"version": "2.8"})
 def test_kafka_2_8_with_zookeeper_is_rolled(lab: Lab) -> None:
+    """In a roll under writes, each broker restarts once, alone, and no write fails or is lost."""
     assert_safe_roll(lab)
 
 
 @on_labs("kraft_lab", {"combined": True, "version": "3.3"})
 def test_kafka_3_3_with_kraft_is_rolled(kraft_lab: KraftLab) -> None:
+    """In a roll under writes, each broker restarts once, alone, and no write fails or is lost."""
     assert_safe_roll(kraft_lab)
 
 

@@ -135,6 +135,8 @@ def test_bad_key_store_stops_no_broker(
 
 @pytest.mark.parametrize("options", [(), ("--while-stopped", "true")], ids=["plain", "command"])
 def test_roll_activates_renewed_certificates(tls: TlsFleet, options: tuple[str, ...]) -> None:
+    """Each broker gets a renewed key store on disk, and must serve it after the roll. There is no
+    certificate or configuration warning, with or without a no-op --while-stopped command."""
     old_expiries = {node.id: tls.served_expiry(node) for node in tls.fleet.brokers}
     for node in tls.fleet.brokers:
         tls.install_key_store(node, days=400)
@@ -173,9 +175,11 @@ def test_store_that_a_dynamic_setting_overrides_is_unchecked(tls: TlsFleet, node
 def test_broker_is_not_stopped_if_its_key_store_becomes_invalid_after_the_preflight(
     tls: TlsFleet, node: Node
 ) -> None:
+    # Prepare expired.jks, and restore server.jks from good.jks, the fixture's valid copy.
     tls.install_key_store(node, days=-1)
     node.system.run(f"cd {DIRECTORY} && mv server.jks expired.jks && cp -p good.jks server.jks")
     invocation = node.invocation
+    # Eight health checks leave time to swap the store between the preflight and the stop.
     run = launch(
         tls.fleet, "--broker-ids", "2", "--unhealthy-time-limit", "20", "--check-count", "8"
     )
@@ -193,9 +197,12 @@ def test_broker_is_not_stopped_if_its_key_store_becomes_invalid_after_the_prefli
 def test_hook_that_installs_an_expired_certificate_aborts_the_roll_after_one_broker(
     tls: TlsFleet, tmp_path: Path
 ) -> None:
+    """The key stores are valid during the preflight, but --while-stopped installs an expired one.
+    The run must abort after the first broker, so that the others keep their valid certificates."""
     report = tmp_path / "report.json"
     deploy = f"cd {DIRECTORY} && mv expired.jks server.jks"
     brokers = tls.fleet.brokers
+    # Prepare expired.jks on each host. server.jks stays valid, and good.jks is its backup.
     for node in brokers:
         node.system.run(f"cd {DIRECTORY} && cp -p server.jks good.jks")
         tls.install_key_store(node, days=-1)
@@ -223,7 +230,8 @@ def test_hook_that_installs_an_expired_certificate_aborts_the_roll_after_one_bro
 
 
 def test_start_is_not_retried_if_the_store_does_not_open(tls: TlsFleet, node: Node) -> None:
-    """The code broker-cannot-start means that the tool gave up because the error is permanent."""
+    """Broker 2's key store has the wrong password, and the configuration check is off, so the start
+    fails. The error is permanent, so the tool gives up with broker-cannot-start."""
     tls.install_key_store(node, days=100, password="another password")
 
     try:

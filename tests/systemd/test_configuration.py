@@ -75,11 +75,13 @@ def test_guard_does_not_start_a_broker_that_was_left_stopped(fleet: Fleet, node:
     """The upgrade deletes log.dirs, so the tool leaves the broker stopped on purpose. The guard,
     which starts the broker if the tool dies, must exit without starting it."""
     upgrade = f"sed -i /^log.dirs=/d {node.properties}"
+    # `with_setting` only adds a comment here. It is used because it restores the file on exit.
     with with_sudoers(node, FULL_SUDO), with_setting(node, "# restored after the test"):
         result = fleet.roll("--broker-ids", "2", "--while-stopped", upgrade)
         assert result.exit_code == ExitCode.BROKER_DOWN, result.output
         assert result.code == "restart-loses-data", result.output
         assert "was LEFT STOPPED" in result.last_message
+        # Give the guard time to exit, or to start the broker by mistake.
         time.sleep(5)
         guard_count = node.system.run("pgrep -fc '[r]olling-restart-(guard|watch)' || true")
         assert guard_count.strip() == "0"

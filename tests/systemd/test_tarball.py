@@ -105,6 +105,7 @@ LOGINS = {
 def test_file_of_the_new_release_is_checked_before_the_run(releases, layout, login):
     """The broker still runs Kafka 4.1, but its next start will use 4.4. The new release's file
     first lacks the retention line, then is missing, and finally only changes num.io.threads."""
+    # ``layout`` is how the unit refers to the release, and ``login`` is what sudo allows.
     unit_lines, sudo = LOGINS[login]
     releases.start_old_release(layout, unit_lines)
     releases.system.run(SWITCH_RELEASE)
@@ -141,6 +142,7 @@ def test_file_of_the_new_release_is_checked_before_the_run(releases, layout, log
 def test_file_of_the_new_release_is_checked_before_the_start(releases, layout, login):
     """The release is switched while the broker is stopped. If the new file lacks the retention
     line, the broker is never started. If the file has a harmless change, the upgrade succeeds."""
+    # ``layout`` is how the unit refers to the release, and ``login`` is what sudo allows.
     unit_lines, sudo = LOGINS[login]
     releases.start_old_release(layout, unit_lines)
     releases.write_new_properties(releases.full_properties.replace(RETENTION, ""))
@@ -148,6 +150,7 @@ def test_file_of_the_new_release_is_checked_before_the_start(releases, layout, l
     result = releases.roll("--while-stopped", SWITCH_RELEASE, sudo=sudo)
     assert result.exit_code == ExitCode.BROKER_DOWN
     assert result.code == "restart-loses-data"
+    # The broker has no process, and systemd has recorded no new start.
     assert releases.node.pid == 0
     assert releases.node.invocations() == invocations
 
@@ -159,6 +162,8 @@ def test_file_of_the_new_release_is_checked_before_the_start(releases, layout, l
 
 
 def test_missing_properties_file_of_the_new_release_is_reported_after_the_switch(releases):
+    """The unit starts Kafka through a symlink. While the broker is stopped, the symlink is moved to
+    a release without server.properties. The final message must name the missing file."""
     releases.start_old_release("link")
     releases.remove_new_properties()
 
@@ -177,11 +182,13 @@ def test_properties_file_with_a_relative_path_in_a_wrapper_is_partly_checked(rel
     assert "partly checked" in result.output
     assert "no setting of" not in result.output
 
+    # The upgrade deletes the retention line, so the broker is left stopped (pid 0).
     result = releases.roll("--while-stopped", f"sed -i /retention.hours/d {OLD}/{PROPERTIES}")
     assert result.exit_code == ExitCode.BROKER_DOWN
     assert result.code == "restart-loses-data"
     assert releases.node.pid == 0
 
+    # Restore the file and the broker for later tests.
     releases.write(f"{OLD}/{PROPERTIES}", releases.full_properties)
     releases.start_old_release("wrapper")
     assert releases.roll().exit_code == 0  # this roll clears the recorded data loss
