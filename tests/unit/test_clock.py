@@ -71,13 +71,17 @@ def test_repeating_call_stops_when_its_block_exits() -> None:
     with Clock().repeating(every=0.01, call=record_call):
         assert called_three_times.wait(timeout=30)
     count_at_exit = len(call_times)
-    threading.Event().wait(timeout=0.1)
+    threading.Event().wait(timeout=0.1)  # time for ten more calls, if they had not stopped
 
     assert call_times == sorted(call_times)
     assert len(call_times) <= count_at_exit + 1  # one call may already have been in progress
 
 
 def test_signal_cancels_workers_at_next_sleep() -> None:
+    """A signal interrupts the main thread while worker "a" is blocked and worker "b" sleeps.
+
+    The main thread must not wait 20 s for them, and "a" must be cancelled when it next sleeps.
+    """
     clock = Clock()
     events: list[str] = []
     unblock_worker = threading.Event()
@@ -106,7 +110,7 @@ def test_signal_cancels_workers_at_next_sleep() -> None:
     finally:
         unblock_worker.set()
         signal.signal(signal.SIGUSR1, original_handler)
-    time.sleep(0.1)
+    time.sleep(0.1)  # time for the worker to wrongly continue
 
     # Once unblocked, the worker was cancelled in clock.sleep(0), before it recorded "went on".
     assert events == ["began"]
@@ -126,7 +130,10 @@ def test_no_worker_runs_if_threads_cannot_be_created() -> None:
 
 
 def test_cancelling_workers_does_not_affect_other_sleeping_threads() -> None:
-    """Later threads must still work, to start stopped brokers or to read the final metrics."""
+    """After the clock has cancelled its workers, a new thread can still sleep on it.
+
+    The run needs such threads to start stopped brokers and to read the final metrics.
+    """
     clock = Clock()
     # BrokenWorkerMap raises on the main thread, which makes the clock cancel its workers.
     with pytest.raises(ZeroDivisionError):

@@ -38,7 +38,10 @@ def run_tool(
 
 
 def test_task_output_on_a_full_disk_does_not_change_the_exit_code(tmp_path: Path) -> None:
-    """The module prints at import and defines no task, which is a usage error (exit code 2)."""
+    """A module prints to a full disk on import, and defines no task, which is a usage error.
+
+    Python normally exits with code 120 if it cannot flush stdout. The tool must keep its own code.
+    """
     (tmp_path / "chatty.py").write_text("print('hello')\n")
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONUNBUFFERED"}
     environment["PYTHONPATH"] = f"{Path.cwd()}:{tmp_path}"
@@ -121,7 +124,11 @@ def test_non_utf_8_password_exits_with_code_2_and_is_not_printed(
 
 
 def test_usage_error_is_one_line_and_leaves_the_report_unchanged(tmp_path: Path) -> None:
-    """The advice to add --no-confirm comes last, so following it reveals no further usage error."""
+    """Three runs have neither a terminal nor --no-confirm. Two also have another usage error.
+
+    The other error takes precedence. An operator who follows the advice to add --no-confirm
+    therefore gets no further usage error.
+    """
     report = tmp_path / "r.json"
     report.write_text("precious")
     for path, options, code in (

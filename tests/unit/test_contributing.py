@@ -25,5 +25,6 @@ def test_each_listed_world_is_defined_in_its_file():
 
 
 def test_failing_command_must_say_whether_it_takes_effect():
+    """A simulated command may fail before or after doing its work, so a test must say which."""
     with pytest.raises(ValueError, match="takes_effect"):
         CommandBehaviour(exit_code=1)

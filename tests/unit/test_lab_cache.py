@@ -39,6 +39,7 @@ def test_lab_is_reused_until_another_kind_is_needed():
 
 
 def test_lab_that_cannot_be_reset_is_replaced():
+    """Two tests request a lab of kind "a". The reset between them raises "broker 2 is gone"."""
     cache = LabCache()
     broken_lab = FakeLab(can_reset=False)
     new_lab = FakeLab()
@@ -50,6 +51,10 @@ def test_lab_that_cannot_be_reset_is_replaced():
 
 
 def test_boot_failure_fails_one_test_and_skips_later_tests_of_that_lab_kind():
+    """A lab (a Kafka test cluster) of kind "a" cannot boot. Kind "b" is unaffected.
+
+    Each call of hold() stands for one test that requests a lab of that kind.
+    """
     cache = LabCache()
     with pytest.raises(OSError, match="no memory"):
         cache.hold("a", lambda: FakeLab(can_boot=False))

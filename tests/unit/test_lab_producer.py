@@ -24,6 +24,10 @@ class ProduceSession(Session):
 
 
 def test_rejected_write_is_counted_even_if_the_library_retries_it() -> None:
+    """A fake broker rejects a write, and kafka-python retries it until the broker accepts it.
+
+    The send succeeds in the end, but the lab's counter, Refusals, must record the rejections.
+    """
     errors = {"Produce": "NOT_ENOUGH_REPLICAS"}
     state = FakeState(versions={"Produce": 9, "Metadata": 9}, errors=errors)
     with FakeKafka(state) as node, Refusals() as refusals:

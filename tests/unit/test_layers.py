@@ -106,6 +106,7 @@ def test_every_top_level_module_belongs_to_a_layer() -> None:
 def test_imports_point_only_to_lower_layers() -> None:
     for name, modules in imports_by_file().items():
         package = name.split("/")[0]
+        # Modules in the bottom layer may import each other, and __init__ is in no layer.
         if package in LAYERS[-1] or package == "__init__":
             continue
 

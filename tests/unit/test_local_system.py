@@ -26,6 +26,7 @@ def simulated_macos(monkeypatch, tmp_path):
 
 
 def test_stores_load_without_proc(simulated_macos, tmp_path):
+    """A Java truststore is loaded on a system that has neither /proc nor memfd_create()."""
     properties = tmp_path / "client.properties"
     properties.write_text(f"security.protocol=SSL\nssl.truststore.location={STORES}/trust.jks\n")
     context = read_client_properties(str(properties)).tls.context
@@ -56,7 +57,7 @@ def test_processes_are_found_with_ps(simulated_macos):
             assert local_system.command_line_of(child.pid) == ["sleep", "30"]
         finally:
             child.kill()
-    assert local_system.command_line_of(child.pid) == []
+    assert local_system.command_line_of(child.pid) == []  # the process no longer exists
 
 
 def test_macos_gets_its_own_socket_option(simulated_macos, monkeypatch):

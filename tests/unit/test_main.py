@@ -13,7 +13,7 @@ import pytest
 
 from kafka_rolling_restart.cli import config_files as config
 from kafka_rolling_restart.cli.prompts import confirm
-from kafka_rolling_restart.errors import Interrupted
+from kafka_rolling_restart.errors import ExitStatus, Interrupted
 from kafka_rolling_restart.hosts.base import LastLogErrors
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import ClusterState
@@ -51,6 +51,10 @@ from tests.support.worlds.single_restart import (
     world_with_gate_states,
 )
 
+# Nine start attempts are more than a run makes before it gives up.
+NO_START_TAKES_EFFECT = (NO_EFFECT,) * 9
+EVERY_START_FAILS = (FAILING_COMMAND,) * 9
+
 
 @pytest.fixture
 def world() -> SingleRestartWorld:
@@ -58,6 +62,7 @@ def world() -> SingleRestartWorld:
 
 
 def test_interrupted_prompt_is_followed_by_a_newline(world: SingleRestartWorld) -> None:
+    """Ctrl-C arrives while the confirmation prompt is being written to the terminal (drain)."""
     writer = CapturedOutput()
     plan = world.make_roll().plan
     report = Report(writer)
@@ -86,9 +91,10 @@ def test_run_continues_after_reacquiring_the_lock_if_no_jvm_changed() -> None:
 
 
 def test_lock_is_uncertain_until_external_restarts_are_ruled_out() -> None:
-    """After reacquiring the lock, the run reads the metrics to see whether any JVM changed.
+    """The run loses its lock and reacquires it. The metrics are then unreadable for 3 s.
 
-    The metrics are unreadable for the first 3 s, so the run cannot trust the lock at once.
+    Only the metrics show whether another run restarted a broker in the meantime. The run therefore
+    reports lock-uncertain first, and lock-taken-again once it can read them.
     """
     world = SingleRestartWorld(HEALTHY_BROKER, Fault(FaultKind.ALL_SESSIONS_EXPIRE, delay_s=4))
     ensure_held = world.lock.ensure_held
@@ -106,6 +112,11 @@ def test_lock_is_uncertain_until_external_restarts_are_ruled_out() -> None:
 
 
 def test_health_is_rechecked_after_a_lock_outage() -> None:
+    """The registry, which stores the lock, becomes unreachable just before the stop.
+
+    Writing the recovery marker takes 2 s, which leaves time for the outage to begin between the
+    last health check and the stop.
+    """
     outage = Fault(FaultKind.REGISTRY_UNREACHABLE, delay_s=6, duration_s=50)
     world = SingleRestartWorld(HEALTHY_BROKER, outage, marker_write_s=2.0)
 
@@ -120,6 +131,10 @@ def test_health_is_rechecked_after_a_lock_outage() -> None:
 
 
 def test_stop_waits_for_an_external_shutdown() -> None:
+    """For the first 12 s, the host reports that the broker is already shutting down.
+
+    The run did not cause that shutdown, and must postpone its own stop command.
+    """
     # With exporters, only the host can report the state of the broker's process.
     world = SingleRestartWorld(uses_exporters=True)
     find_process = world.host.find_process
@@ -159,7 +174,7 @@ def test_death_of_another_broker_is_reported_during_a_restart() -> None:
         missing_ids.append(world.snapshot.missing)
 
     world.post_stop.append(Task(record_missing_brokers))
-    world.run_expecting(exit_code=4)
+    world.run_expecting(exit_code=ExitStatus.ENDED_EARLY)
     (warning,) = [line for line in world.console.lines if "has also left the cluster" in line]
 
     assert "broker 2 (n2) has also left the cluster" in warning
@@ -168,14 +183,15 @@ def test_death_of_another_broker_is_reported_during_a_restart() -> None:
 
 def test_failing_summary_does_not_change_the_outcome() -> None:
     """The broker never starts, and that is reported although printing the summary raises."""
-    world = SingleRestartWorld(BrokerBehaviour(start_attempts=(NO_EFFECT,) * 9))
+    world = SingleRestartWorld(BrokerBehaviour(start_attempts=NO_START_TAKES_EFFECT))
     world.report.summary = raising(ZeroDivisionError())  # type: ignore[method-assign]
-    world.run_expecting(exit_code=5)
+    world.run_expecting(exit_code=ExitStatus.BROKER_DOWN)
 
     assert (world.ending.code, world.ending.commands) == ("broker-down", (START_COMMAND,))
 
 
 def test_a_post_start_task_runs_once_the_cluster_is_healthy_again() -> None:
+    """The cluster has a second broker, which is not restarted, and broker 1 catches up slowly."""
     delays_after_start_s: list[float] = []
     world = SingleRestartWorld(
         BrokerBehaviour(catch_up_s=40.0), registry=KRAFT, unplanned_brokers=1
@@ -318,7 +334,7 @@ OUTCOME_CASES = {
         commands=(RESUME_COMMAND,),
     ),
     "the start fails": OutcomeCase(
-        behaviour=BrokerBehaviour(start_attempts=(FAILING_COMMAND,) * 9),
+        behaviour=BrokerBehaviour(start_attempts=EVERY_START_FAILS),
         exit_code=5,
         code="broker-down",
         broker_state="down",
@@ -573,11 +589,15 @@ def test_outcome_and_report_match_the_broker_state(tmp_path: Path, case: Outcome
 
 
 def test_broker_that_starts_while_its_log_is_read_is_reported_as_running() -> None:
+    """All start attempts fail, so the tool reads the log. Meanwhile, the broker is launched.
+
+    The final message must mention the new process, although it has not registered yet.
+    """
     log_read_times: list[float] = []
     running_message = "A new process is now running for broker 1 (n1)"
 
     def make_world_with_slow_log() -> SingleRestartWorld:
-        behaviour = BrokerBehaviour(start_attempts=(NO_EFFECT,) * 9, registers_after_s=60.0)
+        behaviour = BrokerBehaviour(start_attempts=NO_START_TAKES_EFFECT, registers_after_s=60.0)
         world = SingleRestartWorld(behaviour)
 
         def read_log_slowly(*_args: object) -> LastLogErrors:
@@ -589,22 +609,29 @@ def test_broker_that_starts_while_its_log_is_read_is_reported_as_running() -> No
         return world
 
     # In the first run, the broker stays down. This shows when its log is last read.
-    assert running_message not in make_world_with_slow_log().run_expecting(exit_code=5)
+    assert running_message not in make_world_with_slow_log().run_expecting(
+        exit_code=ExitStatus.BROKER_DOWN
+    )
 
     # In the second run, the broker is launched 1 s into that read.
     world = make_world_with_slow_log()
     launch_at = log_read_times[-1] + 1
     world.clock.call_later(launch_at - world.clock.now(), world.server.launch)
-    assert running_message in world.run_expecting(exit_code=5)
+    assert running_message in world.run_expecting(exit_code=ExitStatus.BROKER_DOWN)
 
 
 def test_late_broker_does_not_hide_that_another_broker_in_its_batch_is_down() -> None:
+    """Brokers 1 and 2 are restarted together, and the run gives up waiting for both.
+
+    Broker 1 never starts. Broker 2 comes back before the run exits, but the outcome must still be
+    that a broker is down.
+    """
     # Broker 1 exits slowly, so the run gives up on it 40 s later than on broker 2.
-    failing_broker = BrokerBehaviour(exits_after_s=40.0, start_attempts=(NO_EFFECT,) * 9)
+    failing_broker = BrokerBehaviour(exits_after_s=40.0, start_attempts=NO_START_TAKES_EFFECT)
     late_broker = BrokerBehaviour(registers_after_s=80.0)
     world = World(Schedule(brokers=(failing_broker, late_broker), max_unavailable=2))
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
 
     ending = world.ending
     assert "broker 2 (n2) has since come back" in ending.message
@@ -622,8 +649,8 @@ def test_second_signal_exits_promptly_with_commands_despite_a_lost_broker() -> N
     result = world.run()
 
     second_signal_at = world.signalled[-1][0]
-
-    assert result.at - second_signal_at < 4
+    max_exit_delay_s = 4  # far less than the minute that broker 2 still needs
+    assert result.at - second_signal_at < max_exit_delay_s
     # The operator is told to start broker 1 and to check broker 2.
     assert world.ending.commands == (START_COMMAND, "ssh n2 'service kafka2 status'")
 
@@ -637,7 +664,7 @@ def test_second_signal_exits_promptly_with_commands_despite_a_lost_broker() -> N
             id="the new process does not register",
         ),
         pytest.param(
-            BrokerBehaviour(start_attempts=(FAILING_COMMAND,) * 9),
+            BrokerBehaviour(start_attempts=EVERY_START_FAILS),
             "if the broker is not running, start it",
             id="the start command fails",
         ),
@@ -648,7 +675,7 @@ def test_start_command_is_printed_before_the_final_status_command(
 ) -> None:
     """The operator should check the status first, so the start command is only mentioned."""
     world = SingleRestartWorld(behaviour)
-    world.run_expecting(exit_code=5)
+    world.run_expecting(exit_code=ExitStatus.BROKER_DOWN)
 
     assert world.ending.commands == (STATUS_COMMAND,)
     # The backticks keep the command from being wrapped across lines.
@@ -658,9 +685,14 @@ def test_start_command_is_printed_before_the_final_status_command(
 def test_guard_is_rearmed_after_a_task_cuts_the_connection(
     world: SingleRestartWorld,
 ) -> None:
-    """Otherwise, the guard would start the broker while the tool is still logging in again."""
+    """A post-stop task cuts the SSH connection, so the tool must set up a new guard.
+
+    A guard is a script on the host that starts the broker if the tool disappears. The old guard
+    must be replaced, because it treats the lost connection as the death of the tool.
+    """
     world.run_with_post_stop_task(world.machine.cut_connections)
-    assert world.guards_of(world.server)[-1].was_watching
+    newest_guard = world.guards_of(world.server)[-1]
+    assert newest_guard.was_watching
 
 
 def test_warnings_of_successful_commands_are_shown_once() -> None:
@@ -698,6 +730,10 @@ def test_successful_run_reports_nothing_to_resume(
 def test_slow_host_query_after_the_start_does_not_add_to_the_downtime(
     world: SingleRestartWorld,
 ) -> None:
+    """Once the broker is back, each query for its process takes 50 s.
+
+    The recorded downtime must be less than that, which shows that it includes no such query.
+    """
     find_process = world.host.find_process
 
     def find_slowly() -> HostProcess:
@@ -717,7 +753,10 @@ def test_slow_host_query_after_the_start_does_not_add_to_the_downtime(
 def test_stop_is_not_sent_after_the_tool_was_stalled(
     world: SingleRestartWorld, component: str, method: str
 ) -> None:
-    """Both methods are called between the last health check and the stop command."""
+    """A call between the last health check and the stop command blocks for 600 s.
+
+    That health check is then stale, so the run must not stop the broker.
+    """
 
     def stall(*_args: object) -> bool:
         world.clock.sleep(600)
@@ -725,7 +764,7 @@ def test_stop_is_not_sent_after_the_tool_was_stalled(
 
     setattr(getattr(world, component), method, stall)
 
-    assert "health check is 600 s old" in world.run_expecting(exit_code=3)
+    assert "health check is 600 s old" in world.run_expecting(exit_code=ExitStatus.REFUSED)
     assert world.stops == []
 
 
@@ -738,7 +777,9 @@ def test_bug_before_the_stop_sends_no_start(world: SingleRestartWorld) -> None:
 
     world.report_file.flush = break_once  # type: ignore[method-assign]
 
-    assert "broker 1 (n1) was not sent a stop command" in world.run_expecting(exit_code=1)
+    assert "broker 1 (n1) was not sent a stop command" in world.run_expecting(
+        exit_code=ExitStatus.DEFECT
+    )
     assert world.stops == world.starts == []
 
 
@@ -758,7 +799,11 @@ def set_termination_handlers(handler: signal.Handlers) -> None:
 
 @pytest.mark.usefixtures("restore_signal_handlers")
 def test_signal_handlers_are_restored_after_a_task_replaces_them(world: SingleRestartWorld) -> None:
-    """A signal that was ignored at startup, like SIGHUP under nohup, stays ignored."""
+    """Two tasks replace the handlers of the signals that stop a run (OBEYED).
+
+    The run must reinstall its own handlers. SIGHUP was ignored at startup, as under nohup, so it
+    must be ignored again.
+    """
     set_termination_handlers(signal.SIG_DFL)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     world.signals.listen()
@@ -777,9 +822,10 @@ def test_signal_handlers_are_restored_after_a_task_replaces_them(world: SingleRe
 def test_signal_handlers_left_by_a_task_do_not_abort_the_critical_section(
     world: SingleRestartWorld,
 ) -> None:
-    """With their default handlers, these signals would suspend or kill the test process.
+    """A task resets the SIGALRM handler. Then job control, timer and user signals arrive.
 
-    The run must ignore them while the broker is down, and restore the handlers afterwards.
+    By default, these signals would suspend or kill the test process. The run must ignore them while
+    the broker is down, and restore the earlier handlers afterwards, as SIGUSR1 shows.
     """
 
     def raise_ignored_signals() -> None:
@@ -798,6 +844,7 @@ def test_signal_handlers_left_by_a_task_do_not_abort_the_critical_section(
 
 
 def test_forked_child_exits_when_it_leaves_its_task(world: SingleRestartWorld) -> None:
+    """A task forks, and the child raises SystemExit, which propagates into the tool's code."""
     parent_pid = os.getpid()
     children: list[int] = []
 
@@ -828,7 +875,7 @@ def test_signal_ends_the_start_retries_after_a_bug() -> None:
     )
     world.post_stop.append(Task(lambda: fail_next_poll(world, INTERNAL_ERROR)))
     world.clock.call_later(40, lambda: send_sigterm(world))
-    world.run_expecting(exit_code=1)
+    world.run_expecting(exit_code=ExitStatus.DEFECT)
 
     assert world.starts[-1].at < world.began + 45
 
@@ -842,7 +889,7 @@ def test_post_stop_task_is_aborted_on_timeout_and_its_broker_is_started(
 
     world.task_timeout = 0.2
     world.post_stop.append(Task(hang))
-    message = world.run_expecting(exit_code=4)
+    message = world.run_expecting(exit_code=ExitStatus.ENDED_EARLY)
 
     assert "the post-stop task Task failed on n1: TimedOut: timed out after 0.2 s" in message
     assert "and was aborted" in message
@@ -896,7 +943,9 @@ def test_stop_is_postponed_while_the_gate_blocks_it(blocking_state: ClusterState
 def test_run_aborts_if_the_quorum_never_tolerates_the_stop() -> None:
     """Broker 1 is one of three voters. Voter 3 lags, so the stop would leave no majority."""
     world = world_with_gate_states(VOTER_3_LAGGING)
-    assert "controller 3, a quorum voter, has not caught up" in world.run_expecting(exit_code=3)
+    assert "controller 3, a quorum voter, has not caught up" in world.run_expecting(
+        exit_code=ExitStatus.REFUSED
+    )
     assert world.stops == []
     assert world.ending.code == "not-stopped-yet"
 
@@ -912,7 +961,10 @@ def test_run_aborts_if_the_quorum_never_tolerates_the_stop() -> None:
 def test_other_brokers_report_under_replicated_partitions_during_a_restart(
     other_brokers: int, kind: FaultKind, expected_count: int | None
 ) -> None:
-    """While all brokers are stopped, none can be queried, so the count is unknown."""
+    """Broker 1 is stopped, and a task reads the count of under-replicated partitions 50 s later.
+
+    Only another broker can supply that count. If none does, the count is unknown (None).
+    """
     # The fault targets the second node. SSH_CUT does not affect its metadata, so it still reports
     # the one partition that it shares with the stopped broker.
     world = SingleRestartWorld(
@@ -950,7 +1002,7 @@ def test_broker_that_may_still_exit_is_left_to_the_guard() -> None:
     world = SingleRestartWorld(BrokerBehaviour(unregisters_after_s=400.0))
     result = world.run()
 
-    assert result.exit_code == 5
+    assert result.exit_code == ExitStatus.BROKER_DOWN
     assert "may be DOWN" in world.ending.message
     # The tool exits before the shutdown of 400 s ends, so only the guard can start broker 1.
     assert result.at < world.stops[0].at + 400
@@ -958,6 +1010,10 @@ def test_broker_that_may_still_exit_is_left_to_the_guard() -> None:
 
 
 def test_guard_does_not_start_a_broker_after_all_start_attempts_failed() -> None:
+    """All three start commands have no effect, and the tool gives up.
+
+    The guard, a script on the host that starts the broker if the tool dies, must not try again.
+    """
     # A fourth start command would succeed.
     world = SingleRestartWorld(BrokerBehaviour(start_attempts=(NO_EFFECT,) * 3))
     assert world.run().eventually_up == set()
@@ -978,7 +1034,11 @@ def test_long_running_task_is_reported_periodically(world: SingleRestartWorld) -
 
 
 def test_host_that_often_drops_queries_does_not_block_the_run_forever() -> None:
-    """Each health check is so slow that the host's last response is stale when the check ends."""
+    """The broker takes 25 s to respond, and its host drops one query after every health check.
+
+    Each check is so slow that the host's last response is stale when the check ends. The run must
+    still complete.
+    """
     world = SingleRestartWorld(
         BrokerBehaviour(response_time_s=25.0),
         check_count=1,
@@ -988,7 +1048,7 @@ def test_host_that_often_drops_queries_does_not_block_the_run_forever() -> None:
 
     def drop_next_host_query() -> str:
         world.machine.drops_next_query.add(world.server)
-        return ""
+        return ""  # no error, so the check command passes
 
     # Every health check calls this hook.
     world.check_command_error = drop_next_host_query  # type: ignore[method-assign]

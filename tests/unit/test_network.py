@@ -137,11 +137,11 @@ def test_name_is_resolved_again_only_when_its_cache_entry_is_stale(
 def test_cached_address_is_used_during_a_dns_outage(
     fake_network: FakeNetwork, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(network, "LOOK_UP_AGAIN_S", 0.05)
-    monkeypatch.setattr(network, "FRESH_S", 0.0)
+    monkeypatch.setattr(network, "LOOK_UP_AGAIN_S", 0.05)  # the lookup timeout for a cached name
+    monkeypatch.setattr(network, "FRESH_S", 0.0)  # every connection attempts a new lookup
     fake_network.outcomes = {IPV4_ADDRESS: CONNECTED}
     dns_cache: Names = {}
-    connect(HOST, timeout=1.0, names=dns_cache)
+    connect(HOST, timeout=1.0, names=dns_cache)  # fills the cache
 
     fake_network.dns_responding.clear()  # lookups now hang
     assert connect(HOST, timeout=10.0, names=dns_cache) == CONNECTED

@@ -63,7 +63,7 @@ def test_calls_that_have_not_begun_at_the_limit_are_never_made() -> None:
     )
 
     unblock.set()
-    threading.Event().wait(timeout=0.2)
+    threading.Event().wait(timeout=0.2)  # time for a freed worker to wrongly begin a call
     assert started_calls == [0, 1, 2]
 
 

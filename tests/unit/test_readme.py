@@ -113,6 +113,7 @@ def test_the_readme_links_to_every_recipe() -> None:
 def test_the_nagios_wrapper_translates_exit_codes(
     exit_code: int, nagios_code: int, first_line: str, tmp_path: Path
 ) -> None:
+    """The documented wrapper runs a fake tool: healthy (0), unhealthy (3) or misused (2)."""
     wrapper = manual.recipe_block("KAFKA OK", "monitoring.rst")
     tool = tmp_path / "kafka-rolling-restart"
     tool.write_text(f"#!/bin/sh\necho a reason >&2\nexit {exit_code}\n")
@@ -258,7 +259,7 @@ def test_cron_examples_use_a_full_path(capsys: pytest.CaptureFixture[str]) -> No
     lines = [line.strip() for line in (*literal_lines(), *help_text(capsys).splitlines())]
     # Every example with --no-confirm is meant to run unattended.
     lines = [line for line in lines if "kafka-rolling-restart -" in line and "--no-confirm" in line]
-    assert len(lines) == 9
+    assert len(lines) == 9  # the current number of such examples in the docs and the help
 
     # An optional five-field cron schedule is followed by a path that begins with / or ~/.
     for line in lines:

@@ -17,7 +17,7 @@ from paramiko.common import AUTH_SUCCESSFUL, OPEN_FAILED_CONNECT_FAILED
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.setup import make_setup
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.errors import Refused
+from kafka_rolling_restart.errors import ExitStatus, Refused
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.simulation.cli_world import CliWorld, SimulatedHostFactory
@@ -92,7 +92,7 @@ def test_broker_is_not_started_after_an_upgrade_removes_its_retention_setting():
         world.on_task_finished = lambda _server, _task: server_properties.pop(RETENTION_HOURS)
         result = world.run_cli(*SHORT_RUN, "--while-stopped=upgrade")
 
-    assert (result.exit_code, world.ending.code) == (5, "restart-loses-data")
+    assert (result.exit_code, world.ending.code) == (ExitStatus.BROKER_DOWN, "restart-loses-data")
     assert world.stopped_ids == [1]
     assert 1 not in result.eventually_up
 
@@ -103,7 +103,7 @@ def test_broker_that_comes_back_without_its_data_stops_the_roll():
     world.high_watermark_of = lambda _server: 0 if world.stops else 1000
     result = world.run_cli(*SHORT_RUN)
 
-    assert (result.exit_code, world.ending.code) == (5, "restart-loses-data")
+    assert (result.exit_code, world.ending.code) == (ExitStatus.BROKER_DOWN, "restart-loses-data")
     assert set(world.stopped_ids) == {1}
     assert 1 not in result.eventually_up
 
@@ -111,13 +111,17 @@ def test_broker_that_comes_back_without_its_data_stops_the_roll():
 @pytest.mark.parametrize(
     ("first_broker", "exit_code"),
     [
-        (BrokerBehaviour(stop=CommandBehaviour(takes_effect=False)), 4),
-        (BrokerBehaviour(start_attempts=(CommandBehaviour(takes_effect=False),) * 9), 5),
+        (BrokerBehaviour(stop=CommandBehaviour(takes_effect=False)), ExitStatus.ENDED_EARLY),
+        # Nine start attempts are more than a run makes.
+        (
+            BrokerBehaviour(start_attempts=(CommandBehaviour(takes_effect=False),) * 9),
+            ExitStatus.BROKER_DOWN,
+        ),
     ],
     ids=["stop", "start"],
 )
 def test_command_that_succeeds_without_an_effect_stops_the_roll(first_broker, exit_code):
-    """The exit code is 4 if the broker never stops, and 5 if it never starts again."""
+    """Broker 1's stop command, or each of its start commands, exits with 0 but does nothing."""
     world = make_world(first_broker=first_broker)
     assert world.run_cli(*SHORT_RUN).exit_code == exit_code
     assert set(world.stopped_ids) == {1}
@@ -160,7 +164,10 @@ def test_broker_that_kafka_would_not_start_is_not_stopped(lines):
 
 
 def test_broken_configuration_is_not_forgotten_if_the_next_check_fails():
-    """After the preflight, one check rejects the configuration, and later ones get no response."""
+    """After the preflight, one check rejects the configuration, and later ones get no response.
+
+    The rejection still applies, so no broker may be stopped.
+    """
     world = make_world()
     machine = world.machines[0]
     restart_plan = world.restart_plan
@@ -179,21 +186,22 @@ def test_broken_configuration_is_not_forgotten_if_the_next_check_fails():
         machine._configuration = reject_once
         return restart_plan()
 
+    # The run calls restart_plan() once the preflight has passed.
     world.restart_plan = break_file_after_preflight
 
-    assert world.run_cli(*SHORT_RUN).exit_code == 3
+    assert world.run_cli(*SHORT_RUN).exit_code == ExitStatus.REFUSED
     assert world.stopped_ids == []
 
 
 def test_lockout_stops_at_the_first_broker_and_later_runs_do_not_spread_it():
     # Every broker rejects clients once it has been restarted.
     world = make_world(brokers=4, has_clients=True, locked_out=(1, 2, 3, 4))
-    assert world.run_cli(*SHORT_RUN, "--watch-clients").exit_code == 4
+    assert world.run_cli(*SHORT_RUN, "--watch-clients").exit_code == ExitStatus.ENDED_EARLY
     assert world.stopped_ids == [1]
 
     # Ignoring the clients lets one run through, but the next run is blocked again.
     assert world.run_cli(*SHORT_RUN, "--broker-ids=4", "--ignore-clients=*").exit_code == 0
-    assert world.run_cli(*SHORT_RUN, "--broker-ids=2,3").exit_code == 3
+    assert world.run_cli(*SHORT_RUN, "--broker-ids=2,3").exit_code == ExitStatus.REFUSED
     assert world.ending.code == "clients-stalled"
     assert world.stopped_ids == [1, 4]
 
@@ -233,6 +241,7 @@ def test_hosts_are_reached_through_the_jump_host(tmp_path):
     jump_host = JumpHost()
     paramiko.ECDSAKey.generate().write_private_key_file(tmp_path / "key")
     with FakeCluster() as kafka, listening(jump_host.serve) as port:
+        # The preflight checks the lock, which needs a group coordinator.
         groups = FakeGroups(FastClock(speed=5), count=1)
         groups.coordinator = groups.addresses[0] = kafka.nodes[1].address
         kafka.set_state(groups=groups)
@@ -281,12 +290,12 @@ def test_cluster_file_and_task_of_kafka_utils_work(task_directory):
     argv += ["--task=note", "--task-args=hosts.txt"]
     world = make_world()
 
-    def set_up(_argv):
+    def set_up_with_simulated_cluster(_argv):
         setup = make_setup(parse(argv), argv, environ={}, ask=None, report=world.report)
         hosts = SimulatedHostFactory(**{**vars(setup.hosts), "clock": world.clock}, world=world)
         return replace(setup, registry=world.registry, hosts=hosts)
 
-    world._setup = set_up
+    world._setup = set_up_with_simulated_cluster
 
     assert world.run_cli().exit_code == 0
     assert (task_directory / "hosts.txt").read_text() == "n1n2n3"

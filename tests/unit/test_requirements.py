@@ -24,6 +24,7 @@ def requirements() -> dict[str, Requirement]:
     ("name", "untested"), [("kafka-python", "3.1"), ("kazoo", "2.12"), ("paramiko", "5.2")]
 )
 def test_only_tested_releases_are_allowed(name: str, untested: str) -> None:
+    """The tool uses private names of these libraries, so setup.py must exclude newer releases."""
     allowed_versions = requirements()[name].specifier
     assert Version(version(name)) in allowed_versions
     assert Version(untested) not in allowed_versions

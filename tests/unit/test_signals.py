@@ -32,7 +32,11 @@ def test_signal_does_not_interrupt_once_further_signals_are_ignored() -> None:
 
 
 def test_forked_child_of_a_task_exits_on_sigterm_but_not_on_sigint() -> None:
-    """If the child survived SIGTERM or died of Ctrl-C, its task could wait for it forever."""
+    """A task forks a child, which reports through its exit code whether its handlers are right.
+
+    SIGTERM must kill the child, so that the task can terminate it. Ctrl-C must not kill it, because
+    the task may be waiting for its work.
+    """
     original_handlers = {number: signal.getsignal(number) for number in OBEYED}
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     make_signals().listen()
@@ -77,7 +81,12 @@ def test_only_a_second_signal_ends_the_critical_section(
     exit_code: int,
     aborts_at_once: bool,
 ) -> None:
-    """Each event is a signal, a press of the q key, or a number of seconds to wait."""
+    """Events arrive during deferred(), the critical section in which a broker is down.
+
+    Each event is a signal, a press of the q key, or a number of seconds to wait. A first signal is
+    only announced to the operator, and takes effect after the section. A second one aborts at once.
+    The exit code is 129 for SIGHUP, 130 for SIGINT or q, and 143 for SIGTERM.
+    """
     clock = WorldClock()
     announcements: list[str] = []
     completed_events = []
@@ -103,8 +112,9 @@ def test_only_a_second_signal_ends_the_critical_section(
 
 def test_a_signal_that_a_task_swallowed_is_obeyed_before_the_next_broker_is_stopped() -> None:
     signals = make_signals()
-    with suppress(Interrupted):
+    with suppress(Interrupted):  # like a task with a bare `except`
         signals.handle(signal.SIGTERM)
+    # The run enters deferred() right before it stops a broker.
     with pytest.raises(Interrupted), signals.deferred():
         raise AssertionError("the critical section was entered despite the signal")
 
@@ -135,6 +145,7 @@ def test_an_ignored_signal_stays_ignored() -> None:
 
 @pytest.mark.usefixtures("restore_signal_handlers")
 def test_quit_request_wakes_a_sleeping_run() -> None:
+    """Another thread calls request_end(), as the q key does, while the main thread sleeps."""
     signals = make_signals()
     started_at = time.monotonic()
     signals.listen()
@@ -147,24 +158,28 @@ def test_quit_request_wakes_a_sleeping_run() -> None:
     assert time.monotonic() - started_at < 30
 
 
-class SignalsWithLateQuitKey(Signals):
-    """Simulates pressing q just after the last check for signals before a broker is stopped."""
-
-    def obey(self) -> None:
-        super().obey()
-        # Hold back the wake-up signal until the critical section has begun.
-        signal.pthread_sigmask(signal.SIG_BLOCK, {WAKE_SIGNAL})
-        self.request_end()
-
-
 def test_quit_request_at_the_moment_of_a_stop_is_acknowledged() -> None:
-    """The q key is pressed just before the stop, but its wake-up signal arrives during the stop."""
+    """The operator presses q just after the last check for signals before a broker is stopped.
+
+    It is too late to cancel the stop. The key must be acknowledged during the restart, and the run
+    must be interrupted only afterwards.
+    """
+
+    class SignalsWithLateQuitKey(Signals):
+        def obey(self) -> None:
+            """Check for signals, then press q. deferred() calls this on entry and on exit."""
+            super().obey()
+            # The key notifies the main thread with WAKE_SIGNAL. Delay that notification.
+            signal.pthread_sigmask(signal.SIG_BLOCK, {WAKE_SIGNAL})
+            self.request_end()  # what the q key calls
+
     announcements: list[str] = []
     signals = SignalsWithLateQuitKey(announce=announcements.append, clock=WorldClock())
 
     with pytest.raises(Interrupted), signals.deferred():
+        # This block stands for the restart. The delayed notification arrives now.
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {WAKE_SIGNAL})
         announced_during_stop = list(announcements)
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, {WAKE_SIGNAL})
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {WAKE_SIGNAL})  # cleanup for later tests
 
     assert announced_during_stop == ["q"]

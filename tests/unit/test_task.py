@@ -143,21 +143,30 @@ def test_task_args_without_a_task_are_a_usage_error(
 
 
 def test_module_in_the_current_directory_does_not_shadow_a_library(task_directory: Path) -> None:
+    """The current directory has a pyte.py, and a task imports the installed library pyte.
+
+    The task must get the library, because load() moves the current directory from the start of
+    sys.path to the end.
+    """
     (task_directory / "pyte.py").write_text("raise SystemExit('hijacked')")
     sys.path.insert(0, "")  # `python -m` and `python -c` put the current directory first
-    sys.modules.pop("pyte", None)
-    # Even a failed load adjusts sys.path. The second load must not add the directory again.
+    sys.modules.pop("pyte", None)  # makes the next import search sys.path
+
+    # First load: the task does not exist, but load() has already moved the directory.
     with pytest.raises(UsageError, match="--task nowhere.at.all: no such module"):
         load(["nowhere.at.all"], arguments=[])
-    # pyte is an installed library. Importing the local pyte.py instead would fail this load.
+
+    # Second load: this would raise if the task imported the local pyte.py.
     load_task_source(task_directory, "import pyte\n" + textwrap.dedent(KAFKA_UTILS_TASKS))
 
+    # After both loads, the current directory is listed only once, at the end.
     assert sys.path[-1] == str(task_directory)
     assert sys.path.count(str(task_directory)) == 1
     assert "" not in sys.path
 
 
 def test_slow_task_import_does_not_shift_report_timestamps(task_directory: Path) -> None:
+    """A task takes 0.1 s to import. A later stop must still be reported at its real time."""
     (task_directory / "mytask.py").write_text(
         f"import time; time.sleep(0.1)\n{textwrap.dedent(KAFKA_UTILS_TASKS)}"
     )
@@ -181,7 +190,11 @@ def test_slow_task_import_does_not_shift_report_timestamps(task_directory: Path)
 def test_imported_task_classes_are_used_only_if_the_module_defines_none(
     task_directory: Path,
 ) -> None:
-    """Both modules import the task After. Only the one in ``source`` also defines its own."""
+    """Two modules import the task After from rollback.py.
+
+    another.py defines no task, so After is used, and the exception that it imports is ignored. The
+    module in ``source`` defines Upgrade, so only Upgrade is used.
+    """
     (task_directory / "rollback.py").write_text(textwrap.dedent(KAFKA_UTILS_TASKS))
     legacy_import = "from kafka_utils.kafka_rolling_restart.task import TaskFailedException\n"
     (task_directory / "another.py").write_text(f"{legacy_import}from rollback import After\n")

@@ -392,6 +392,7 @@ for number, line in enumerate(sys.argv[1:]):
 
 
 def test_the_shell_completes_cluster_types_names_and_options(tmp_path: Path) -> None:
+    """A script completes each line as a shell would, and writes the results to files 0, 1, ..."""
     directory = tmp_path / ".kafka_discovery"
     directory.mkdir()
     (directory / "main.yaml").write_text("clusters: {east: {}, europe: {}, west: {}}")
@@ -409,6 +410,7 @@ def test_the_shell_completes_cluster_types_names_and_options(tmp_path: Path) -> 
         "kafka-rolling-restart -c ": [],
         "kafka-rolling-restart --repo": ["--report", "--report-html"],
     }
+    # These variables activate argcomplete. COMP_TYPE 9 is the ASCII code of the Tab key.
     protocol = {"_ARGCOMPLETE": "1", "_ARGCOMPLETE_IFS": "\n", "_ARGCOMPLETE_SUPPRESS_SPACE": "1"}
     environ = {"HOME": str(tmp_path), "PYTHONPATH": os.getcwd(), "COMP_TYPE": "9", **protocol}
     command = [sys.executable, "-c", COMPLETION_SCRIPT, *expected_completions]

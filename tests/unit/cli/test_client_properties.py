@@ -92,6 +92,7 @@ def test_properties_are_parsed_as_in_java(text: str, expected_properties: dict[s
         ("\u00a0security.protocol=SSL", "did you mean security.protocol?"),
         ("ssl.trustore.location=/t.pem", "did you mean ssl.truststore.location?"),
         ("sasl.mechanism=PLAIN", "without security.protocol, TLS and authentication are off: set"),
+        # No warning: these are real Kafka settings, or the correct spelling is also present.
         ("ssl.keystore.password=x\nssl.truststore.password=x\nssl.protocol=x", ""),
         ("sasl.enabled.mechanisms=x\nsecurity.providers=x\nsasl.login.class=x", ""),
         ("security.protocol=PLAINTEXT\nSECURITY.PROTOCOL=SSL", ""),
@@ -160,6 +161,7 @@ def test_tokenauth_option_selects_a_delegation_token(
 
 
 def test_tokenauth_option_is_ignored_with_sasl_plain(tmp_path: Path) -> None:
+    """tokenauth marks the credentials as a delegation token, which only SCRAM supports."""
     plain_jaas = f'{PLAIN_MODULE} required username="id" password="x" tokenauth="true";'
     assert not read_properties(tmp_path, *sasl_properties(plain_jaas, "PLAIN")).has_token
 

@@ -111,6 +111,7 @@ def test_file_options_parse_like_command_line_options(tmp_path: Path) -> None:
 )
 def test_command_in_the_file_may_fetch_a_secret(tmp_path: Path, name: str, value: str) -> None:
     """Literal secrets are rejected in a cluster file, but these values only resemble one."""
+    # The file also names a task, because task-args requires one.
     options, _ = merge_with_file(tmp_path, f" {{task: x, {name}: '{value}'}}")
     parsed_value = getattr(options, name.replace("-", "_"))
     assert value in (parsed_value if isinstance(parsed_value, list) else [parsed_value])
@@ -137,7 +138,7 @@ def test_isr_grace_and_allow_downtime_apply_to_the_run_and_its_resume_command(
     first_setup = build_setup(tmp_path, *command_line.split())
 
     cli_arguments = shlex.split(first_setup.resume([2], first_setup.pace))
-    argv = cli_arguments[cli_arguments.index("-t") :]
+    argv = cli_arguments[cli_arguments.index("-t") :]  # drops the program name
     environ = {"HOME": str(tmp_path)}
     resumed_setup = make_setup(
         arguments.parse(argv), argv, environ=environ, ask=None, report=Report(CapturedOutput())
@@ -305,6 +306,7 @@ def test_world_writable_file_with_options_is_rejected(tmp_path: Path) -> None:
     ("value", "names"), [("[state=a, offline=b]", ["a", "b"]), ("state=a", ["a"])]
 )
 def test_repeatable_option_accepts_a_list(tmp_path: Path, value: str, names: list[str]) -> None:
+    """The file sets prometheus-name to a list of KEY=METRIC pairs, or to a single pair."""
     options, _ = merge_with_file(tmp_path, f"\n        prometheus-name: {value}")
     assert [metric_name.metric for metric_name in options.prometheus_name] == names
 
@@ -369,9 +371,13 @@ def recorded_call(cli_arguments: str, **environ: str) -> Call:
 def test_resume_command_pins_the_cluster_and_discovery_path(
     tmp_path: Path, cli_arguments: str
 ) -> None:
-    """The run may be resumed with another KAFKA_DISCOVERY_DIR, directory or local cluster."""
-    # The file's local cluster is "east". The command line does not name a cluster.
-    write_cluster_file(tmp_path, " {}")
+    """The first run finds its cluster file through a relative path, and names no cluster.
+
+    The resume command must state the absolute path and the cluster, because it may run with another
+    KAFKA_DISCOVERY_DIR, working directory or local cluster.
+    """
+    # The file's local cluster is "east".
+    write_cluster_file(tmp_path, options=" {}")  # an empty YAML mapping
     relative_path = os.path.relpath(tmp_path)
     call = recorded_call(
         cli_arguments.format(relative_path), HOME=str(tmp_path), KAFKA_DISCOVERY_DIR=relative_path
@@ -434,7 +440,8 @@ def test_other_users_file_in_a_world_writable_directory_is_rejected(
 ) -> None:
     """The owner of a file can always modify it, so a sticky directory such as /tmp is no safer."""
     other_uid = 4242
-    monkeypatch.setattr(os, "getuid", lambda: 4343)
+    operator_uid = 4343
+    monkeypatch.setattr(os, "getuid", lambda: operator_uid)
     monkeypatch.delenv("SUDO_UID", raising=False)
 
     # The other user's files are reached directly, through a subdirectory and through symlinks.

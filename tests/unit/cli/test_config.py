@@ -228,6 +228,7 @@ def test_unset_home_falls_back_to_the_passwd_entry(
     assert home({}) == passwd_home
     assert home({"HOME": ""}) == passwd_home
     assert home({"HOME": "/h"}) == Path("/h")
+    # Error messages get a hint about the fallback only if it was used.
     assert home_hint({"HOME": "/h"}) == ""
     assert " (HOME is not set, so ~/.ssh was resolved under /" in home_hint({})
 
@@ -235,11 +236,13 @@ def test_unset_home_falls_back_to_the_passwd_entry(
 def test_inaccessible_config_path_is_an_error_and_not_skipped(
     tmp_path: Path,
 ) -> None:
+    # First case: the directory is under the home of an unknown user.
     with pytest.raises(
         UsageError, match="~no-such-user/x: cannot determine the home directory. Set"
     ):
         directories("~no-such-user/x", {})
 
+    # Second case: the cluster file cannot be opened.
     # An overlong file name stands in for a permission error, which root would never get.
     assert "x.yaml: cannot be read: File name too long" in load_error(
         [tmp_path], cluster_type="x" * 300

@@ -57,9 +57,10 @@ REJECTED_COMMAND_LINES = {
 def test_kafka_utils_command_lines_keep_their_meaning(
     line: str, expected_options: dict[str, Any]
 ) -> None:
+    """Each command line changes exactly the expected options from their defaults."""
     defaults = vars(parse(["-t", "main"]))
     options = vars(parse(shlex.split(line)))
-    del options["typed"]
+    del options["typed"]  # a record of the literal command line, not an option
 
     assert {
         name: value for name, value in options.items() if value != defaults[name]

@@ -13,7 +13,7 @@ from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.health import inspect_cluster, run_health
 from kafka_rolling_restart.cli.setup import Setup, make_setup
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.errors import UsageError
+from kafka_rolling_restart.errors import ExitStatus, UsageError
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.membership import ListenerStatus
 from kafka_rolling_restart.output import health
@@ -104,7 +104,11 @@ def test_down_broker_is_detected_although_it_is_not_registered(registry: str) ->
     stop_broker(world, node_id=4)
     report = health_report(world, "--health", "--broker-ids", "2")
 
-    assert (report["status"], report["code"], report["down"]) == (3, "cluster-not-healthy", [4])
+    assert (report["status"], report["code"], report["down"]) == (
+        ExitStatus.REFUSED,
+        "cluster-not-healthy",
+        [4],
+    )
     assert codes(report["reasons"]) == ["broker-not-registered", "under-replicated"]
     # Broker 4 has replicas of two partitions.
     assert report["partitions"]["under_replicated"] == 2
@@ -124,11 +128,13 @@ def test_broker_known_only_from_broker_list_is_reported_missing() -> None:
 @pytest.mark.parametrize(
     ("ids", "exit_code", "reasons"),
     [
-        pytest.param("1", 0, [], id="one broker"),
-        pytest.param("1,3", 0, [], id="brokers without a shared partition"),
-        pytest.param("5", 0, [], id="one voter"),
-        pytest.param("1,2", 3, ["stop-not-tolerated"], id="brokers that share a partition"),
-        pytest.param("5,6", 3, ["not-stopped-yet"], id="two of three voters"),
+        pytest.param("1", ExitStatus.DONE, [], id="one broker"),
+        pytest.param("1,3", ExitStatus.DONE, [], id="brokers without a shared partition"),
+        pytest.param("5", ExitStatus.DONE, [], id="one voter"),
+        pytest.param(
+            "1,2", ExitStatus.REFUSED, ["stop-not-tolerated"], id="brokers that share a partition"
+        ),
+        pytest.param("5,6", ExitStatus.REFUSED, ["not-stopped-yet"], id="two of three voters"),
     ],
 )
 def test_health_reports_whether_nodes_may_be_stopped_together(
@@ -150,7 +156,10 @@ def test_no_stop_is_allowed_while_a_roll_is_running(registry: str) -> None:
     report = health_report(world, "--health", "--broker-ids", "1")
     assert report["roll"]["running"]
     assert "pid" in report["roll"]["holder"]
-    assert (report["status"], codes(report["stop"]["reasons"])) == (3, ["another-run"])
+    assert (report["status"], codes(report["stop"]["reasons"])) == (
+        ExitStatus.REFUSED,
+        ["another-run"],
+    )
 
 
 class RegistryWithoutPlacement(Registry):
@@ -159,6 +168,7 @@ class RegistryWithoutPlacement(Registry):
 
 
 def test_several_brokers_may_not_stop_if_the_placement_is_unknown() -> None:
+    """The cluster does not report where its replicas are, so 1 and 3 might share a partition."""
     world = make_world()
     world.registry = RegistryWithoutPlacement(world)
     report = health_report(world, "--health", "--broker-ids", "1,3")
@@ -195,7 +205,7 @@ def test_the_wait_gives_up_on_a_broker_that_stays_down_despite_the_grace(registr
     wait_options = "--check-count", "1", "--isr-grace", "5m", "--unhealthy-time-limit", "30"
     report = health_report(world, "--wait-healthy", *wait_options)
 
-    assert (report["status"], report["down"]) == (3, [4])
+    assert (report["status"], report["down"]) == (ExitStatus.REFUSED, [4])
 
 
 @on_kraft_and_zookeeper
@@ -204,7 +214,7 @@ def test_a_cluster_that_does_not_respond_is_unhealthy_and_is_waited_for(registry
     world.registry_unreachable_until = world.clock.now() + 100.0
     report = health_report(world, "--health")
 
-    assert (report["status"], report["nodes"]) == (3, [])
+    assert (report["status"], report["nodes"]) == (ExitStatus.REFUSED, [])
     # This can succeed only by waiting until the outage of 100 s is over.
     assert health_report(world, "--wait-healthy")["status"] == 0
 
@@ -298,19 +308,20 @@ def test_broker_with_a_dead_listener_is_unhealthy(registry: str) -> None:
 
     world.registry.serving = serving_except_broker_2
     report = health_report(world, "--health")
-    assert (report["status"], codes(report["reasons"])) == (3, ["not-serving"])
+    assert (report["status"], codes(report["reasons"])) == (ExitStatus.REFUSED, ["not-serving"])
 
     world.registry.serving = serving
     assert health_report(world, "--health")["status"] == 0
 
 
 def test_a_loading_group_coordinator_is_not_healthy() -> None:
+    """Broker 3 is still loading its consumer groups."""
     world = make_world()
     real_state = world.registry.state
 
     def state_with_loading_coordinator(restarted=(), timeout=None):
-        # Only the brokers passed as `restarted` are checked for loading, so --health must pass
-        # some.
+        # Only the brokers passed as `restarted` are checked for loading. --health must
+        # therefore fill that argument, although it restarts nothing.
         return replace(real_state(restarted, timeout), loading=(3,) if restarted else ())
 
     world.registry.state = state_with_loading_coordinator
@@ -369,7 +380,7 @@ def test_an_accepted_partition_must_keep_min_isr(mode, partition, reasons):
     report = health_report(world, *options)
 
     assert codes(report["reasons"]) == reasons
-    assert report["status"] == (3 if reasons else 0)
+    assert report["status"] == (ExitStatus.REFUSED if reasons else 0)
 
 
 @pytest.mark.parametrize(
@@ -400,17 +411,22 @@ def test_missing_broker_still_counts_as_down_if_its_topic_is_accepted(
 
 @pytest.mark.parametrize(("broker_id", "is_harmless"), [("3", True), ("2", False)])
 def test_offline_replicas_are_named_and_their_broker_can_be_stopped(broker_id, is_harmless):
-    """Broker 3's replica is already offline, so stopping broker 3 does no further harm."""
+    """Broker 3's replica is on a failed disk, so the cluster is unhealthy in both cases.
+
+    Stopping broker 3 does no further harm, but stopping broker 2 removes an in-sync replica.
+    """
     world = world_with_partitions(
         lambda _elapsed_s: [PartitionOnFailedDisk("orders", assigned=(1, 2, 3), out_of_sync=(3,))]
     )
     report = health_report(world, "--health", "--broker-ids", broker_id)
 
     assert report["offline_replicas"] == [{"broker": 3, "partitions": ["orders-0"]}]
-    assert (report["status"], report["stop"]["harmless"]) == (3, is_harmless)
+    assert (report["status"], report["stop"]["harmless"]) == (ExitStatus.REFUSED, is_harmless)
 
 
-@pytest.mark.parametrize(("grace", "max_wait_s"), [("60s", MAX_UNDISTURBED_WAIT_S), ("0", 245)])
+@pytest.mark.parametrize(
+    ("grace", "max_wait_s"), [("60s", MAX_UNDISTURBED_WAIT_S), ("0", MAX_UNDISTURBED_WAIT_S + 120)]
+)
 def test_wait_outlasts_a_brief_isr_shrink_before_the_stop(grace, max_wait_s):
     """The ISR shrinks during the last check. Without a grace period, the checks start over."""
 
@@ -440,7 +456,9 @@ def test_a_single_gc_pause_does_not_restart_the_wait():
 @pytest.mark.parametrize("ids", ["1,2", "5,6"], ids=["shared partition", "two of three voters"])
 def test_the_wait_does_not_retry_a_stop_that_can_never_be_safe(ids):
     world = make_world()
-    assert health_report(world, "--wait-healthy", "--broker-ids", ids)["status"] == 3
+    assert (
+        health_report(world, "--wait-healthy", "--broker-ids", ids)["status"] == ExitStatus.REFUSED
+    )
     # The command exits right after its healthy checks, without waiting for the time limit.
     assert world.clock.now() - world.created < MAX_UNDISTURBED_WAIT_S
 
@@ -460,7 +478,10 @@ def test_the_wait_for_a_safe_stop_ends_at_the_limit():
     )
     report = health_report(world, "--wait-healthy", "--broker-ids", "1", *wait_options)
 
-    assert (report["status"], codes(report["stop"]["reasons"])) == (3, ["stop-not-tolerated"])
+    assert (report["status"], codes(report["stop"]["reasons"])) == (
+        ExitStatus.REFUSED,
+        ["stop-not-tolerated"],
+    )
     # The two healthy checks take 10 s, and the time limit adds 50 s.
     assert 60 <= world.clock.now() - world.created < 80
 
@@ -477,4 +498,4 @@ def test_json_that_cannot_be_written_is_an_error():
         os.dup2(saved_stdout, 1)
         os.close(saved_stdout)
 
-    assert (outcome.status, outcome.code) == (2, "report-not-written")
+    assert (outcome.status, outcome.code) == (ExitStatus.USAGE, "report-not-written")

@@ -36,6 +36,7 @@ def exit_code_of(argv):
     ],
 )
 def test_a_guessed_option_points_to_the_real_one(guess, hint, capsys):
+    """The user passes an option that does not exist, with an arbitrary value."""
     assert exit_code_of([*CLUSTER_OPTIONS, guess, "3"]) == 2
     assert hint in capsys.readouterr().err
 
@@ -122,6 +123,7 @@ def test_every_exit_code_is_explained_with_the_runbook_if_a_broker_may_be_down(c
     assert exit_code_of(["--explain", str(code)]) == 0
 
     prints_runbook = "\n6. " in capsys.readouterr().out  # step 6 of the recovery runbook
+    # 1 is a bug, and 5 is "broker down". The others are deaths by SIGABRT, SIGKILL and SIGSEGV.
     broker_may_be_down = code in (1, 5, 134, 137, 139)
     assert prints_runbook is broker_may_be_down
 

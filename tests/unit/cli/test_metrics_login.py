@@ -70,7 +70,10 @@ class RefusingTransport(RecordingTransport):
 
 
 def test_concurrent_refusals_are_not_treated_as_a_broken_ssh_connection() -> None:
-    """Paramiko reports the refusal to only one waiting thread, but all four must detect it."""
+    """Four threads connect through one SSH tunnel to a metrics port that refuses connections.
+
+    Paramiko reports the refusal to only one waiting thread, but all four must detect it.
+    """
     transport: Any = RefusingTransport()
     host: Any = SimpleNamespace(connect_unless_refused=lambda: SshSession(transport, Links(), "n1"))
     tunnel = Tunnel(host)
@@ -159,6 +162,10 @@ def read_metrics(host: Any, directory: Path, options: str) -> MetricsReading:
 def test_metrics_password_is_sent_only_after_a_successful_ssh_login(
     tmp_path: Path, options: str, needs_ssh_login: bool
 ) -> None:
+    """The metrics are read twice: while the SSH login fails, and after it succeeds.
+
+    A password may reach a broker only after SSH has verified the identity of its host.
+    """
     requests: list[bytes] = []
 
     def serve(connection: socket.socket) -> None:

@@ -93,7 +93,7 @@ def test_unparsed_task_args_are_both_a_list_and_a_namespace(task_directory: Path
     assert isinstance(task.args, Namespace)
     assert task.args == []
     assert vars(task.args) == {}
-    assert getattr(task.args, "to", "4") == "4"
+    assert getattr(task.args, "to", "4") == "4"  # a missing attribute yields the default
 
 
 def test_imported_base_tasks_are_not_run(task_directory: Path) -> None:

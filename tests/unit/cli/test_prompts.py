@@ -73,11 +73,14 @@ def shell() -> Iterator[Shell]:
 
 
 def test_prompt_does_not_block_in_read_before_input_is_ready() -> None:
-    """In this script, a read before any input returns "read too early", which means no."""
+    """The operator replies after a delay. The script turns any earlier read into the answer no.
+
+    The prompt must not read early, because a blocking read can delay the handling of Ctrl-C.
+    """
     shell = Shell(DETECT_EARLY_READ_SCRIPT)
     shell.type(f"{START}\n")
     shell.wait_for("Go on? [y/N] ")
-    time.sleep(0.05)
+    time.sleep(0.05)  # time for the prompt to wrongly begin reading
     shell.type("y\n")
     shell.wait_for("the answer is True")
     shell.close()
@@ -99,7 +102,10 @@ def test_prompt_is_visible_through_a_line_buffered_pipe(shell: Shell) -> None:
 
 
 def test_closed_terminal_is_neither_yes_nor_no() -> None:
-    """If SIGHUP is ignored, as under nohup, only the prompt can detect the closed terminal."""
+    """The terminal closes during the prompt, which then returns None instead of True or False.
+
+    If SIGHUP is ignored, as under nohup, only the prompt can detect the closed terminal.
+    """
     keyboard, terminal = os.openpty()
     with subprocess.Popen(
         [sys.executable, "-c", PROMPT_SCRIPT], stdin=terminal, stdout=subprocess.PIPE, text=True
@@ -147,7 +153,7 @@ def test_after_a_suspension_a_password_stays_hidden() -> None:
     shell.wait_for("Go on? [y/N]")
 
     shell.type("hunter2")
-    time.sleep(0.1)
+    time.sleep(0.1)  # time for the terminal to echo the password, if echo were on
     shell.type("\n")
     assert "hunter2" not in shell.wait_for("the answer is")
 

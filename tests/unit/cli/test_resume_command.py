@@ -14,7 +14,7 @@ import pytest
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.resume import Call, call_of, resume_line
 from kafka_rolling_restart.cli.setup import make_setup
-from kafka_rolling_restart.errors import LockHeld, Refused, RegistryUnavailable
+from kafka_rolling_restart.errors import ExitStatus, LockHeld, Refused, RegistryUnavailable
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import ClusterState
@@ -62,7 +62,10 @@ def test_multiline_start_command_is_shown_as_one_line() -> None:
 def test_resume_command_turns_an_until_date_into_a_time_of_day(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The window is over (0 s left), so its date would be in the past for a resumed run."""
+    """The maintenance window ended at 06:00 in Berlin, which is 05:00 UTC.
+
+    The resume command keeps only the time of day, because a past date would be rejected.
+    """
     monkeypatch.setenv("TZ", "Europe/Berlin")
     tzset()
     try:
@@ -76,6 +79,7 @@ def test_resume_command_turns_an_until_date_into_a_time_of_day(
         assert " --until 06:00 " in line
 
         # Reports show local time, even when daylight saving time begins during the run.
+        # On this date, clocks skip from 02:00 to 03:00, so one hour after 01:30 is 03:30.
         run = replace(RUN, began=datetime(2026, 3, 29, 1, 30).astimezone(), now=0.0)
         assert run.wall(3600.0).isoformat() == "2026-03-29T03:30:00+02:00"
     finally:
@@ -100,6 +104,7 @@ def test_resume_command_keeps_pythonpath_for_tasks(
 def test_task_that_changes_directory_does_not_affect_relative_paths(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """A task calls chdir() on import. The report must still be in the original directory."""
     other_directory = tmp_path / "away"
     other_directory.mkdir()
     (tmp_path / "mover.py").write_text(
@@ -112,6 +117,7 @@ def test_task_that_changes_directory_does_not_affect_relative_paths(
     monkeypatch.syspath_prepend(tmp_path)
     argv = ["--bootstrap-server=127.0.0.1:1", "--task=mover", "--report=r.json"]
     argv += ["--command-config=admin.properties"]
+    # make_setup() imports the task, and follow() creates the report.
     make_setup(parse(argv), argv, environ={}, ask=None, report=Report(CapturedOutput())).follow()
 
     assert (tmp_path / "r.json").exists()
@@ -119,6 +125,7 @@ def test_task_that_changes_directory_does_not_affect_relative_paths(
 
 
 def test_resume_command_has_the_remaining_canary_count() -> None:
+    """One broker has been restarted, so 2 of 3 canaries remain. A count of 0 stays 0."""
     world = SingleRestartWorld()
     assert world.run().exit_code == 0  # restarts one broker, which counts as a canary
 
@@ -130,6 +137,10 @@ def test_resume_command_has_the_remaining_canary_count() -> None:
 
 
 def test_time_spent_waiting_for_the_operator_is_not_in_the_estimate() -> None:
+    """Two runs have each worked for 120 s, but one also waited 3600 s for the operator.
+
+    Both must estimate the same remaining time.
+    """
     restarted_record = Record(BROKER_1, stopped_at=10.0, recovered_at=100.0)
     pending_records = [Record(Broker(node_id, f"n{node_id}")) for node_id in (2, 3)]
     progress = Progress(
@@ -146,8 +157,9 @@ def test_lock_holder_is_reported_even_if_a_node_is_down() -> None:
     world = CliWorld(Schedule(brokers=(BrokerBehaviour(),) * 3))
     registry: Any = world.registry
     registry.other_run = "ann on ops1, pid 7"
-    registry.lock_problem = lambda: None
-    world.servers[3].terminate()
+    registry.lock_problem = lambda: None  # nothing else prevents taking the lock
+    controller = world.servers[3]  # the first node after the three brokers
+    controller.terminate()
     world.clock.sleep(60)
 
     with pytest.raises(LockHeld, match="ann on ops1, pid 7"):
@@ -158,7 +170,10 @@ def test_lock_holder_is_reported_even_if_a_node_is_down() -> None:
 def test_leftover_stop_command_of_an_earlier_run_blocks_all_stops(
     uses_exporters: bool,
 ) -> None:
-    """Broker 1's stop command blocks later runs, although broker 1 is up and not in their plan."""
+    """Broker 1's stop command never exits, and outlives the run that sent it.
+
+    It blocks later runs until it is killed, even if broker 1 is not in their plan.
+    """
     broker_with_hanging_stop = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=None))
     world = CliWorld(
         Schedule(
@@ -167,7 +182,7 @@ def test_leftover_stop_command_of_an_earlier_run_blocks_all_stops(
         )
     )
     # The first run gives up on the stop command, which keeps running on the host.
-    assert world.run_cli().exit_code == 5
+    assert world.run_cli().exit_code == ExitStatus.BROKER_DOWN
     assert "[stop-still-at-work]" in world.output
 
     stop_count = len(world.stops)
@@ -197,6 +212,7 @@ def test_finalise_advice_includes_the_command_config() -> None:
     report_how_to_finalise(world.roll)
     # The advice is a kafka-features.sh command, and n1:9001 is the address of broker 1.
     assert "n1:9001 --command-config '/etc/a b' upgrade" in world.console.lines[-1]
+    # No broker is fenced, so the advice lists none to upgrade first.
     assert "fenced" not in world.console.lines[-1]
 
 
@@ -210,7 +226,11 @@ def test_finalise_advice_lists_fenced_brokers_to_upgrade_first() -> None:
 
 
 def test_finalise_advice_is_given_if_the_cluster_state_is_unreadable() -> None:
-    """The upgraded broker supports metadata.version 27, and the cluster is still on 25."""
+    """After an upgrade, the query for the cluster state fails.
+
+    The broker supports metadata.version 27, and the cluster is still on 25. The final message must
+    still give the command that finalises the upgrade by raising that version.
+    """
     world = make_upgraded_world(upgraded_ids=[1])
     world.registry.state = raising(RegistryUnavailable("no answer"))
     report_how_to_finalise(world.make_roll())

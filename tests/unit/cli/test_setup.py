@@ -28,7 +28,10 @@ def test_future_until_gets_no_warning_and_past_until_is_rejected() -> None:
 
 
 def test_metrics_without_credentials_allow_an_unrelated_ssh_host() -> None:
-    """--ssh-host needs {host} only to verify the host that receives a metrics password."""
+    """SSH connects to broker-{id}, which may not be the host that serves the metrics.
+
+    That is accepted: the two must be the same host only if a metrics password is sent.
+    """
     assert setup_warnings("--ssh-host", "broker-{id}", "--metrics", "jolokia") == []
 
 
@@ -41,6 +44,7 @@ def test_metrics_without_credentials_allow_an_unrelated_ssh_host() -> None:
     ],
 )
 def test_option_without_effect_is_rejected_with_advice(option: str, expected_advice: str) -> None:
+    """The options are added to `--bootstrap-server 127.0.0.1:1`, so ZooKeeper is not used."""
     with pytest.raises(UsageError, match=f"{expected_advice}$"):
         setup_warnings(option)
 
