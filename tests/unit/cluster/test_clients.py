@@ -112,43 +112,58 @@ def paused(start_s, duration_s):
 @pytest.mark.parametrize(
     "producers",
     [
-        [Keyed("orders")],
-        [Keyed("small", rate=1)],
-        [Keyed("orders", blocks=True)],
-        [Keyed("orders"), *unaffected_producers("clicks", "logs")],
-        [Keyed("small", rate=10), *unaffected_producers("clicks")],
-        [Keyed("orders", numbers=(0, 1, 3)), *unaffected_producers("clicks")],
-        [Keyed("small", rate=1), Keyed("tiny", rate=1), *unaffected_producers("orders")],
-        [Keyed("orders", blocks=True), Keyed("logs", blocks=True)]
-        + unaffected_producers("tiny", "small", "clicks"),
-    ],
-    ids=[
-        "only topic",
-        "only topic, slow",
-        "only topic, blocked",
-        "500 records",
-        "500 records on one partition",
-        "few keys",
-        "two slow topics",
-        "two of five blocked",
+        # The cluster's only active topic gets no writes on broker 1.
+        pytest.param([Keyed("orders")], id="only topic"),
+        pytest.param([Keyed("small", rate=1)], id="only topic, slow producer"),
+        pytest.param([Keyed("orders", blocks=True)], id="only topic, all writes stop"),
+        # One of several topics misses 500 records on broker 1: 10 a second for 50 s.
+        pytest.param(
+            [Keyed("orders"), *unaffected_producers("clicks", "logs")],
+            id="500 records missed on two partitions",
+        ),
+        pytest.param(
+            [Keyed("small", rate=10), *unaffected_producers("clicks")],
+            id="500 records missed on one partition",
+        ),
+        pytest.param(
+            [Keyed("orders", numbers=(0, 1, 3)), *unaffected_producers("clicks")],
+            id="500 records missed, only three of six partitions in use",
+        ),
+        # At least two topics, and at least a quarter of the active ones, get no writes on broker 1.
+        pytest.param(
+            [Keyed("small", rate=1), Keyed("tiny", rate=1), *unaffected_producers("orders")],
+            id="two of three topics, slow producers",
+        ),
+        pytest.param(
+            [Keyed("orders", blocks=True), Keyed("logs", blocks=True)]
+            + unaffected_producers("tiny", "small", "clicks"),
+            id="two of five topics, all their writes stop",
+        ),
     ],
 )
-def test_lockout_holds_within_a_minute_of_the_election(producers):
+def test_locked_out_producers_hold_the_roll_within_a_minute_of_the_election(producers):
+    """Broker 1 rejects clients after its restart, so writes to the partitions it leads stop.
+
+    In each case, that silence is enough evidence to hold the roll, which means that no further
+    broker is stopped. `Keyed` writes ``rate`` records a second (default 5) to each partition. With
+    ``blocks``, one unreachable partition stops all its writes.
+    """
     harness = ClientWatchHarness(producers)
     harness.restart(broker_id=1, locks_out_clients=True)
-    held_at = harness.alert_times[HOLD, 1]
+    held_at = harness.alert_times[HOLD, 1]  # when the roll was first held because of broker 1
 
     assert held_at - ELECTED_AT <= 60
-    assert harness.holds
+    assert harness.holds  # the roll is still held
 
 
-def test_streak_waits_until_a_slower_topic_has_missed_500_records():
-    """Broker 1 leads one partition of "small". At 3 records a second, it misses 500 after 167 s.
+def test_health_checks_continue_until_a_slower_topic_has_missed_500_records():
+    """Broker 1 locks out a producer that wrote 3 records a second to it.
 
-    `restart` returns 115 s after the election. An undecided stall extends the health checks.
+    The roll is held once the topic has missed 500 records, which takes 167 s. Until then, the stall
+    is "undecided", which keeps the health checks going.
     """
     harness = ClientWatchHarness([Keyed("small", rate=3), *unaffected_producers("clicks")])
-    harness.restart(broker_id=1, locks_out_clients=True)
+    harness.restart(broker_id=1, locks_out_clients=True)  # returns 115 s after the election
     assert harness.watch.undecided_stalls
     assert not harness.holds
 
@@ -157,7 +172,11 @@ def test_streak_waits_until_a_slower_topic_has_missed_500_records():
 
 
 def test_hold_outlasts_a_full_producer_buffer_and_an_abort_marker():
-    """An abort marker advances the end offset, although no client has reached the broker."""
+    """Broker 1 locks out the producer of "orders", and later aborts its open transaction.
+
+    The abort markers advance the end offsets, but the broker wrote them itself. The roll therefore
+    stays held because of "orders" on broker 1.
+    """
     # The producer stops writing to all partitions once its buffer is full.
     producer = Keyed("orders", runs=active_until(ELECTED_AT + 40))
     harness = ClientWatchHarness([producer, *unaffected_producers("clicks", "logs")])
@@ -196,6 +215,10 @@ def two_groups(**options):
 
 @pytest.mark.parametrize("every_s", [5, 60])
 def test_consumer_lockout_holds_until_the_groups_commit_again(every_s):
+    """Broker 1 locks out two consumer groups that commit every ``every_s`` seconds.
+
+    The roll is held only once they have been silent for longer than a rebalance could explain.
+    """
     harness = ClientWatchHarness(unaffected_producers("orders"), two_groups(every_s=every_s))
     harness.check_until(time_s=130)
     assert harness.watch.renew_baseline().groups == 2
@@ -206,12 +229,17 @@ def test_consumer_lockout_holds_until_the_groups_commit_again(every_s):
     harness.check_until(time_s=400)
     assert harness.holds == [(("billing", "shipping"), 1)]
 
+    # The lockout ends. Within 70 s, even the slower groups have committed again.
     harness.cluster.locking_out.clear()
     harness.check_until(time_s=470)
     assert harness.holds == []
 
 
 def test_groups_that_hang_after_the_restart_hold_the_roll():
+    """Both consumer groups stop committing 10 s after broker 1's stop, and never resume.
+
+    The roll is held (no further broker is stopped), and the alert blames broker 1.
+    """
     harness = ClientWatchHarness([Keyed("orders")], two_groups(runs=active_until(STOP_AT + 10)))
     harness.restart(broker_id=1)
     assert harness.alerts == {(HOLD, 1)}
@@ -251,6 +279,11 @@ def test_groups_that_hang_after_the_restart_hold_the_roll():
     ],
 )
 def test_a_good_roll_gets_no_warning(producers, groups):
+    """Three brokers restart without locking anyone out, while clients pause or move as usual.
+
+    `Keyed` writes to all partitions. `Sticky` writes only to partition ``number``, and ``moves``
+    maps a time to its next partition.
+    """
     harness = ClientWatchHarness(producers, groups)
     for broker_id in (1, 2, 3):
         harness.restart(broker_id=broker_id)
@@ -290,6 +323,10 @@ def test_one_application_that_stops_only_warns(producers, groups):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_many_slow_producers_without_keys_do_not_hold_the_roll(seed):
+    """Each of 20 topics has 1 to 20 producers, which switch partition every 30, 160 or 600 s.
+
+    Partitions thus go silent by chance during the restarts, which must not look like a lockout.
+    """
     rng = Random(seed)
     topics = {f"topic{number}": rng.choice([3, 6, 12]) for number in range(20)}
     producers = [
@@ -383,7 +420,12 @@ def test_a_lockout_is_found_in_a_sample_of_a_large_cluster():
 
 
 def test_a_sample_is_bounded_and_keeps_a_brokers_partitions_as_the_focus_moves():
-    """The focus lists the brokers whose traffic matters now. Broker 6 is in it both times."""
+    """Partitions to watch are sampled from 100,000, at two consecutive points of a roll.
+
+    ``focus`` lists the brokers that were just restarted or are next. Broker 6 is in both lists, so
+    its partitions must stay in the sample for their traffic to be compared. The limits below are
+    loose bounds, not exact sizes.
+    """
     # 1,000 topics of 100 partitions each are spread evenly over 1,000 brokers.
     leaders = {
         f"topic{topic}": [
@@ -407,7 +449,11 @@ def test_a_sample_is_bounded_and_keeps_a_brokers_partitions_as_the_focus_moves()
 
 
 def test_an_abort_marker_on_a_slow_topic_does_not_prove_that_clients_are_back():
-    """The topic must remain a weak stall, which causes a warning but does not hold the roll."""
+    """Broker 1 locks out a slow producer, and then writes abort markers to its topic.
+
+    The markers are not client writes, so "orders" is still stalled. It has missed too few records
+    to hold the roll, so it is listed in `weak_stalls`, which only cause a warning.
+    """
     harness = ClientWatchHarness([Keyed("orders", rate=1), *unaffected_producers("logs")])
     harness.restart(broker_id=1, locks_out_clients=True, wait_s=20)
     write_abort_markers_on_broker_1(harness)
@@ -447,6 +493,10 @@ def test_a_consumer_lockout_is_found_although_the_broker_led_a_partition_before_
 
 
 def test_a_broker_that_lists_no_topics_yet_does_not_erase_the_baseline():
+    """The metadata briefly lists no topics after broker 1's restart. A lockout follows.
+
+    The watch must remember the traffic from before the stop (the baseline) to detect the lockout.
+    """
     harness = ClientWatchHarness([Keyed("orders")])
     harness.cluster.leaders = lambda *_arguments: {}
     harness.restart_without_election(broker_ids=[1])
@@ -460,10 +510,11 @@ def test_a_broker_that_lists_no_topics_yet_does_not_erase_the_baseline():
     assert harness.alerts == {(HOLD, 1)}
 
 
-def test_the_last_check_of_a_short_streak_reads_the_offsets_after_an_election():
-    """No read is due 1 s after the previous one, but ``is_last_chance`` forces it.
+def test_the_last_check_before_a_stop_reads_the_offsets_after_an_election():
+    """Leaders are elected 1 s before the last health check that precedes the next stop.
 
-    Only that read can find broker 1 leading without writes so far, which is an undecided stall.
+    The offsets were just read, but ``is_last_chance`` forces another read. It finds broker 1
+    leading with no writes seen there yet. Such an "undecided" stall delays the next stop.
     """
     harness = ClientWatchHarness([Keyed("orders")])
     harness.restart_without_election(broker_ids=[1])

@@ -53,7 +53,8 @@ def test_broker_that_stops_responding_is_reported() -> None:
 
 
 def test_health_check_reports_a_listener_that_stopped_responding() -> None:
-    brokers = FakeBrokers(unresponsive_ids=[1])
+    """Broker 1 never responds. Broker 2 responds at first and then stops, so it is reported."""
+    brokers = FakeBrokers(unresponsive_ids=[1])  # sends the first ping to brokers 1 to 3
     brokers.unresponsive_ids = {1, 2}
     (reason,) = judge_answers(brokers.listeners.ask([1, 2, 3]))
     expected_text = "broker 2 has stopped responding on its listener: timed out"
@@ -83,6 +84,10 @@ def test_timeout_adapts_to_the_usual_response_time() -> None:
     ],
 )
 def test_usual_response_time_is_measured_only_if_all_brokers_respond(pinged_ids) -> None:
+    """A round of pings ends instantly, because it is empty or a connection is refused.
+
+    The ping timeout adapts to the fastest round so far, but such a round must not shorten it.
+    """
     brokers = FakeBrokers()
     brokers.unresponsive_ids = {2}
     brokers.refuses_connections = True  # a ping to a closed port fails instantly
@@ -93,13 +98,14 @@ def test_usual_response_time_is_measured_only_if_all_brokers_respond(pinged_ids)
 
 
 def test_broker_that_never_responded_is_ignored_after_the_session_timeout() -> None:
+    """Broker 3 misses its very first ping, and stays silent. It may be behind a firewall."""
     brokers = FakeBrokers(unresponsive_ids=[3])
     brokers.clock.sleep(SESSION_S - 1)
     # Until its session expires, broker 3 may simply have died just before the first ping.
     (reason,) = brokers.listeners.unresponsive([2, 3])
     assert reason.text.endswith("broker 3")
 
-    brokers.listeners.learn([1, 2, 3])
+    brokers.listeners.learn([1, 2, 3])  # pings broker 3 again, which must not reset its timer
     brokers.clock.sleep(1)
     assert brokers.listeners.unresponsive([2, 3]) == []
 

@@ -37,9 +37,10 @@ def wait_times_out(under_replicated_counts):
     ids=["a smaller second backlog", "a setback", "stuck", "flapping", "keeps falling behind"],
 )
 def test_a_shrinking_backlog_extends_the_wait(under_replicated_counts, times_out):
-    """The counts are 30 s apart.
+    """A wait sees these counts of under-replicated partitions, one every 30 s.
 
-    Without progress, the wait ends after 20 unhealthy checks (600 s).
+    It times out after 20 unhealthy checks (600 s) without progress. A falling count is progress,
+    unless it keeps rising again.
     """
     assert wait_times_out(under_replicated_counts) is times_out
 
@@ -55,7 +56,10 @@ def progress_per_check(*lags):
 
 
 def test_falling_lag_is_progress_but_fluctuating_lag_is_not():
-    """After the peak of 900, only a new low (800 and 700) is progress."""
+    """A replica's lag rises to 900 records and then fluctuates.
+
+    Only the new lows after that peak (800 and 700) are progress. The fall to 820 is not.
+    """
     is_progress = progress_per_check(10, 900, 800, 850, 820, 700)
     assert is_progress == [False, False, True, False, False, True]
 
@@ -81,40 +85,56 @@ def test_a_lag_that_falls_after_a_burst_is_progress(burst):
 
 
 def test_repeated_bursts_are_progress_if_the_replica_recovers_from_each():
+    """Twenty bursts of writes raise the lag. After each one, it falls to a new low.
+
+    The replica is gaining overall, so even the fall after the last burst is progress.
+    """
     lags = sawtooth_lags(first_peak=10_000, peak_change=-50, cycles=20, steps_per_cycle=20)
     is_progress = progress_per_check(*lags)
     assert all(is_progress[-10:])  # the second half of the last cycle
 
 
 def test_a_lag_that_falls_in_waves_after_a_burst_is_progress():
+    """A burst raises the lag from about 10,000 to 15,000. It then falls in 30 small waves.
+
+    The lag stays far above 10,000, but each wave ends on a new low since the burst, which is
+    progress.
+    """
     before_burst = falling_lags(start=10_000, steps=10)
     waves = sawtooth_lags(first_peak=15_000, peak_change=-20, cycles=30, steps_per_cycle=8)
 
     is_progress = progress_per_check(*before_burst, *waves)
 
-    assert any(is_progress[-8:])  # during the last wave
+    assert any(is_progress[-8:])  # the eight checks of the last wave
 
 
 @pytest.mark.parametrize("growth", [0, 100])
 def test_bursts_without_net_progress_do_not_extend_the_wait_forever(growth):
+    """The lag falls after each of 20 bursts, but never gets lower than in the first cycle.
+
+    Only the first few falls are treated as progress, so the wait can time out.
+    """
     lags = sawtooth_lags(first_peak=10_000, peak_change=growth, cycles=20, steps_per_cycle=20)
     is_progress = progress_per_check(*lags)
-    assert not any(is_progress[140:])  # after the first seven cycles
+    checks_in_seven_cycles = 7 * 20
+    assert not any(is_progress[checks_in_seven_cycles:])
 
 
-def test_with_a_short_time_limit_a_burst_is_recognised_sooner():
-    """A raised lag becomes the new baseline after a third of the limit (10 s) instead of 30 s.
+def test_with_a_short_time_limit_a_fall_after_a_burst_is_progress_sooner():
+    """The lag falls to 990, jumps to 1,500 in a burst, and falls for the last 20 s of the test.
 
-    The last check is 25 s after the low of 990, so it shows progress only with the short limit.
+    A fall that stays above the earlier low is normally ignored until that low is 30 s old. That
+    would use up this wait's whole time limit, so the delay is cut to a third of the limit (10 s).
     """
     catch_up = CatchUp(limit_s=30.0)
-    lags = [1000, 990, *falling_lags(start=1500, steps=5)]
+    lag_by_time_s = {0: 1000, 5: 990, 10: 1500, 15: 1490, 20: 1480, 25: 1470, 30: 1460}
 
     is_progress = [
-        catch_up.note({REPLICA: Lag(records=lag)}, now=5.0 * step) for step, lag in enumerate(lags)
+        catch_up.note({REPLICA: Lag(records=lag)}, now=float(time_s))
+        for time_s, lag in lag_by_time_s.items()
     ]
 
-    assert is_progress[-1]
+    assert is_progress[-1]  # only 25 s after the low of 990
 
 
 @pytest.mark.parametrize(
@@ -130,10 +150,20 @@ def test_with_a_short_time_limit_a_burst_is_recognised_sooner():
         ([Lag(records=1000), Lag(records=2000)], None),
         ([Lag(records=lag) for lag in (1000, 2000, 3000, 4000, 5000, 4000)], None),
     ],
-    ids=["in bytes", "in records", "capped by retention", "stuck", "too early", "turned around"],
+    ids=[
+        "in bytes",
+        "in records",
+        "retention keeps the size constant",
+        "constant lag",
+        "has grown for only 10 s",
+        "has begun to fall",
+    ],
 )
 def test_a_growing_lag_is_reported_with_its_growth_in_the_last_minute(lags, expected_growth):
-    """A minute spans six steps of 10 s, so 1,000 more records per step is a growth of 6,000."""
+    """The lag is measured every 10 s, so 1,000 more records each time is 6,000 a minute.
+
+    An ``expected_growth`` of None means that the replica is not reported as falling behind.
+    """
     catch_up = CatchUp()
     for step, lag in enumerate(lags):
         catch_up.note({REPLICA: lag}, now=10.0 * step)

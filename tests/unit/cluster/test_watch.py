@@ -100,7 +100,12 @@ STOPPING = LostBrokers(stopping=(BROKER_1,))
 def test_final_check_classifies_a_broker_as_gone_present_or_unknown(
     members, reading, is_stopping, expected_losses
 ) -> None:
-    """``members`` lists the registered brokers. `UNSEEN` means that broker 1's state is unknown."""
+    """At the end of a run, the registry, the metrics and the host each report on broker 1.
+
+    ``members`` lists the registered brokers, or is None if the registry does not respond.
+    ``is_stopping`` is the host's report of a shutdown, or None if the host cannot tell. `UNSEEN`
+    means that the broker's state is unknown.
+    """
     process = HostProcess(Presence.PRESENT, is_stopping=is_stopping)
     watch = make_watch(FakeMetricsSource(reading), FakeRegistry(members=members))
 
@@ -120,9 +125,10 @@ def test_final_check_classifies_a_broker_as_gone_present_or_unknown(
 def test_without_zookeeper_cached_metrics_do_not_prove_that_a_broker_is_up(
     read_at, uptime_ms, expected_losses
 ) -> None:
-    """The first reading has an uptime of 1 ms at time 0.
+    """ZooKeeper does not respond, and broker 1's first reading had an uptime of 1 ms at time 0.
 
-    `UNSEEN` means that the state is unknown.
+    The second reading shows that the broker is up only if the uptime has advanced with the clock.
+    Otherwise it may be cached, and the broker's state is unknown (`UNSEEN`).
     """
     source = FakeMetricsSource(HEALTHY_READING)
     watch = make_watch(source, FakeRegistry(members=None))
@@ -140,6 +146,7 @@ def test_without_zookeeper_cached_metrics_do_not_prove_that_a_broker_is_up(
 def test_final_check_sends_no_request_if_nothing_was_stopped() -> None:
     registry: Any = FakeRegistry()
     registry.observe = lambda *_: pytest.fail("the registry may be down, so it must not be queried")
+    # `missing` is the final check. Here, it is given no brokers to look for.
     assert (
         make_watch(FakeMetricsSource(HEALTHY_READING), registry).missing([], limit=5) == NONE_LOST
     )
@@ -161,6 +168,7 @@ def test_node_stays_absent_until_the_membership_of_all_nodes_is_known() -> None:
 
 
 def test_broker_whose_metrics_show_a_shutdown_is_reported_as_stopping() -> None:
+    """Broker 1's metrics show a shutdown. The final check (`missing`) trusts only fresh ones."""
     pending_controlled_shutdown = replace(HEALTHY_METRICS, state=6)
     source = FakeMetricsSource(replace(HEALTHY_READING, metrics=pending_controlled_shutdown))
     watch = make_watch(source)
@@ -199,6 +207,11 @@ RETRIED_READING = replace(HEALTHY_READING, asked_at=9.0, answered_at=9.0)
 def test_failed_first_reading_is_retried_if_it_needed_an_ssh_login(
     logs_in, first_reading, expected_reading
 ) -> None:
+    """Broker 1 returns ``first_reading``, and would return `RETRIED_READING` on a second read.
+
+    With ``logs_in``, metrics are read over SSH. A slow login can then use up the first timeout, so
+    a failure is retried.
+    """
     source = FakeMetricsSource(first_reading)
     readings = [first_reading, RETRIED_READING]
     source.read = lambda: readings.pop(0)  # type: ignore[method-assign]
@@ -289,6 +302,7 @@ def test_metrics_are_read_per_broker_and_listeners_are_pinged_together() -> None
 def test_reading_of_one_broker_is_marked_late_after_the_timeout(
     blocking_metrics: BlockingMetrics,
 ) -> None:
+    """The source hangs for longer than the 0.1 s timeout (``patience``), and then recovers."""
     watch = ClusterWatch({}, FakeRegistry(), {1: blocking_metrics}, Clock(), patience=0.1)
     source = watch.metrics.source(BROKER_1)
     assert source.read().reason == TIMEOUT_REASON
@@ -298,9 +312,9 @@ def test_reading_of_one_broker_is_marked_late_after_the_timeout(
 
 
 def test_controllers_without_an_agent_are_reported_once_and_dropped() -> None:
-    """Polling a closed port reveals nothing, and an unresponsive port would delay every check.
+    """Controller 7's agent is unreachable, 8's works, and 9's serves cached values.
 
-    Controller 7 is unreachable and 9 serves cached values, so only 8 is kept.
+    Only 8 is polled from then on. The others reveal nothing, and could delay every check.
     """
     offline_reading = MetricsReading(
         asked_at=0, answered_at=0, metrics=Metrics(state=RUNNING, offline_partitions=4)
@@ -352,9 +366,10 @@ def test_metrics_of_another_broker_are_not_attributed_to_a_down_broker() -> None
 
 
 def test_unnamed_jvms_with_the_same_start_time_are_not_treated_as_one() -> None:
-    """Both brokers report the same unnamed JVM.
+    """Both brokers report a JVM with the same start time and no name.
 
-    A reading from the wrong JVM would lose its metrics.
+    A reading that comes from another broker's JVM is discarded. Equal start times alone do not show
+    that, so both readings are kept.
     """
     sources = {1: FakeMetricsSource(HEALTHY_READING), 2: FakeMetricsSource(HEALTHY_READING)}
     watch = ClusterWatch(
@@ -405,7 +420,11 @@ def test_broker_is_stuck_after_a_minute_without_a_partition_catching_up() -> Non
     ],
 )
 def test_stuck_timer_starts_when_the_broker_is_back(members_while_down, reading_while_down) -> None:
-    """Broker 1 never joins the ISR. It is treated as stuck once it has been up for 60 s."""
+    """Broker 1 never joins the ISR, and is treated as stuck once it has been up for 60 s.
+
+    Each row is a health check, ``elapsed_s`` after the previous one. None means that no broker is
+    stuck.
+    """
     under_replicated = (Partition("orders", number=0, replicas=(1, 2), isr=(2,), leader=2),)
     source = FakeMetricsSource(HEALTHY_READING)
     registry = FakeRegistry()
@@ -417,7 +436,7 @@ def test_stuck_timer_starts_when_the_broker_is_back(members_while_down, reading_
     for elapsed_s, is_up, expected_stuck_broker in (
         (0, True, None),
         (60, True, 1),
-        (1, False, None),
+        (1, False, None),  # the broker goes down, which resets the timer
         (90, False, None),
         (59, True, None),
         (1, True, 1),  # 60 s have passed since the broker was last down
@@ -440,9 +459,10 @@ def test_stuck_timer_starts_when_the_broker_is_back(members_while_down, reading_
     ],
 )
 def test_accepted_out_of_sync_replicas_come_from_the_first_known_state(unknown_state) -> None:
-    """A restarted broker's lag is ignored only if the replica was out of sync from the start.
+    """The first check gets no partition state. The second finds restarted broker 2 lagging.
 
-    If the unknown state were taken as that start, broker 2's lag would look new.
+    The operator has accepted lag on "orders", but a restarted broker must still catch up if it was
+    in sync before. The first check did not show it in sync, so its lag is ignored.
     """
     under_replicated = (Partition("orders", number=0, replicas=(1, 2), isr=(1,), leader=1),)
     known_state = ClusterState(
@@ -497,6 +517,11 @@ def test_an_accepted_partition_may_drop_out_later_but_a_restarted_broker_must_ca
     ],
 )
 def test_waiting_for_reassignments_reports_an_unknown_state_once(state, expected_code) -> None:
+    """The run must wait for reassignments, but cannot find out whether there are any.
+
+    A failed request is already a reason to wait, so no second reason is added. If there is no state
+    to request, the reassignment check itself reports that the status is unknown.
+    """
     rule = AvailabilityRule(waits_for_reassignments=True)
     registry: Any = FakeRegistry()
     registry.state = lambda *_: state
@@ -589,19 +614,21 @@ def test_stale_readings_are_repeated_before_a_stop(age_s, took_s, expected_reads
 
 
 def test_only_restarted_brokers_are_polled_between_health_checks() -> None:
-    """Broker 1 is not registered.
+    """Broker 1 is unregistered while the run sleeps between two health checks.
 
-    The sleep returns a verdict if a poll notices that, or else None.
+    The sleep ends early with a verdict if a poll notices that. Otherwise, it returns None.
     """
     registry: Any = FakeRegistry(members=[])
     registry.state = lambda *_: ClusterState(asked_at=0, answered_at=0, sources=(2,))
     watch = make_watch(FakeMetricsSource(HEALTHY_READING), registry)
     watch.check()
 
+    # No broker has just been restarted, so nothing is polled.
     original_observe = registry.observe
     registry.observe = None  # any poll of the registry now raises an error
     assert watch.sleep_until_next_check(seconds=5) is None
 
+    # Broker 1 has just been restarted (``recovering``), so it is polled.
     registry.observe = original_observe
     started_at = watch._clock.now()
     verdict = watch.sleep_until_next_check(seconds=5, recovering=frozenset([1]))
@@ -616,6 +643,10 @@ def test_only_restarted_brokers_are_polled_between_health_checks() -> None:
 
 
 def test_stop_does_not_rely_on_a_broker_that_came_back_and_died_again() -> None:
+    """Broker 3 is missing from the health check, then responds to one ping, and then dies.
+
+    It has the only other replica of broker 1's partition, so broker 1 must no longer be stopped.
+    """
     pinged_ids: list[int] = []
     responding_ids = {1, 3}
 
@@ -658,10 +689,10 @@ HEALTHY_STATE = ClusterState(asked_at=0, answered_at=0, sources=(1,))
 def test_listener_that_responded_in_a_healthy_cluster_must_keep_responding(
     first_state, expected_codes
 ) -> None:
-    """This applies even if the broker's metrics look healthy.
+    """A broker's listener closes between two health checks, while its metrics stay healthy.
 
-    The first check pings the listener only if ``first_state`` is healthy. Otherwise, the listener
-    has never responded, so its failure in the second check is ignored.
+    That is reported only if the listener has responded before. The first check pings it only if
+    ``first_state`` is healthy.
     """
     registry: Any = FakeRegistry()
     source = FakeMetricsSource(HEALTHY_READING)
@@ -682,7 +713,10 @@ def test_listener_that_responded_in_a_healthy_cluster_must_keep_responding(
 
 
 def test_next_broker_to_restart_may_be_unresponsive() -> None:
-    """The broker's heap may be full, in which case a restart is the fix."""
+    """Broker 1 responds in the first check, and then pauses for longer than the ping timeout.
+
+    That blocks the roll unless broker 1 is next: its heap may be full, which a restart fixes.
+    """
     paused_ids = set[int]()
     successful_ping = replace(FAILED_PING, metrics=Metrics(state=RUNNING))
 
@@ -747,6 +781,10 @@ class LatePingCluster(FakeRegistry):
     ],
 )
 def test_single_pause_before_a_stop_is_a_transient_reason(late_pings, is_transient) -> None:
+    """Before broker 1's stop, broker 2 (the other replica) misses the next ``late_pings`` pings.
+
+    That blocks the stop. The reason is transient if broker 2 then responds, as after a GC pause.
+    """
     cluster = LatePingCluster(WorldClock())
     cluster.late_pings = late_pings
     (reason,) = reasons_not_to_stop(cluster.watch, [1])
@@ -756,11 +794,12 @@ def test_single_pause_before_a_stop_is_a_transient_reason(late_pings, is_transie
 
 
 def test_partitions_do_not_rely_on_a_broker_that_this_run_has_just_stopped() -> None:
-    """The cluster may still list the stopped broker in the ISR.
+    """This run has just stopped broker 2 (``away``), but the cluster still lists it in the ISR.
 
-    Brokers 1 and 2 share a partition, and ``away`` lists the brokers that this run has stopped.
+    Broker 1 has the only other replica, so its stop must wait.
     """
-    (reason,) = reasons_not_to_stop(LatePingCluster(WorldClock()).watch, [1], away=[2])
+    cluster = LatePingCluster(WorldClock())  # by default, every ping gets a response
+    (reason,) = reasons_not_to_stop(cluster.watch, [1], away=[2])
     assert "Waiting until broker 2 is in sync" in reason.text
 
 
@@ -788,6 +827,11 @@ def test_partitions_do_not_rely_on_a_broker_that_this_run_has_just_stopped() -> 
 def test_other_node_that_leaves_during_a_restart_is_detected(
     members, restarting_before, restarting_after, expected_absent
 ) -> None:
+    """Of brokers 1 to 3 (hosts n1 to n3), only ``members`` are registered. None means unknown.
+
+    A missing broker is reported only while a restart is in progress, and only if that restart is on
+    another host.
+    """
     nodes = {1: BROKER_1, 2: BROKER_2, 3: BROKER_3}
     watch = ClusterWatch(nodes, FakeRegistry(members=members), {}, WorldClock())
     # The watch looks up which brokers are restarting before and after it queries the registry.

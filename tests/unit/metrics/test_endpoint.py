@@ -115,7 +115,8 @@ def test_connection_is_reused_and_replaced_when_the_server_drops_it() -> None:
     assert reading.metrics == Metrics(
         state=3, under_replicated=3, offline_partitions=3, active_controllers=3
     )
-    assert len(connections) == 3  # the reading takes nine requests
+    # Nine requests: one DELETE, the JVM's MBean, three of its attributes, and four metrics.
+    assert len(connections) == 3
 
 
 def test_failure_reason_contains_no_password() -> None:
@@ -245,9 +246,9 @@ def test_trickling_response_times_out(response: bytes) -> None:
 
 
 def test_response_too_large_to_parse_is_rejected() -> None:
-    """Parsing JSON blocks all threads, and takes 2 s for 12 MB.
+    """Each body exceeds `MAX_PARSED` (1048576 bytes): as JSON, as many series, or as one line.
 
-    Each body exceeds `MAX_PARSED` (1048576 bytes): as JSON, as many series, or as one line.
+    It is rejected unparsed, because parsing blocks all threads (2 s for 12 MB of JSON).
     """
     half_limit = MAX_PARSED // 2
     metric_name = b"kafka_server_kafkaserver_brokerstate"
@@ -290,6 +291,10 @@ def test_metrics_of_a_large_cluster_are_read() -> None:
     ],
 )
 def test_response_has_a_total_time_limit_and_a_size_limit(delay_s, expected_reason) -> None:
+    """The response body never ends, and each read of it takes ``delay_s``.
+
+    A slow body reaches the time limit first, and a fast one reaches the size limit.
+    """
     clock = FakeClock()
     started_at = clock.now()
     server = SlowServer(clock, Reply(EndlessBody(clock, delay_s)))

@@ -74,6 +74,7 @@ def test_request_is_retried_while_the_proxy_is_busy_connecting() -> None:
 
 
 def test_mbean_key_order_of_older_brokers_is_remembered() -> None:
+    """The broker names its MBeans name=...,type=..., so the usual type=...,name=... gets a 404."""
     proxy = FakeJmxProxy({**dict.fromkeys(KAFKA_MBEANS, Reply(status=404)), **OLD_ORDER_MBEANS})
     source = JmxProxy("n1", ACCESS, FakeClock(), connect=proxy.connect)
 
@@ -111,7 +112,11 @@ def test_mbean_key_order_of_older_brokers_is_remembered() -> None:
 def test_rejected_cache_clear_sets_the_maximum_age_of_the_reading(
     delete_status, config, expected_max_age, expected_note
 ) -> None:
-    """If the proxy rejects DELETE (405), a reading may be as old as its cache_duration (in ms)."""
+    """The DELETE that clears the proxy's cache finds it empty (404) or is rejected (405).
+
+    If it is rejected, the reading may be as old as cache_duration (in ms). For a duration of up to
+    5 s, the reader waits until the cache has expired, so the age is 0.
+    """
     reading = read_metrics(FakeJmxProxy({"config": config}, delete_status))
     assert reading.metrics == HEALTHY_METRICS
     assert reading.max_age == expected_max_age

@@ -54,7 +54,11 @@ def test_reading_without_metrics_has_only_the_listener_status() -> None:
 
 
 def test_ping_is_always_fresh_but_a_failed_metrics_reading_is_not() -> None:
-    """`count` records a reading as used, and `moved_on` returns whether a reading is fresh."""
+    """Neither a ping nor a failed metrics reading has an uptime that could show it to be new.
+
+    A ping is never cached, so it is treated as new (`moved_on`) even after a health check has used
+    it (`count`). The failed reading is never treated as new.
+    """
     freshness = Freshness()
     ping_reading = MetricsReading(asked_at=100, answered_at=100, **NO_METRICS)
     freshness.count({2: ping_reading})
@@ -65,7 +69,10 @@ def test_ping_is_always_fresh_but_a_failed_metrics_reading_is_not() -> None:
 
 
 def test_host_process_reading_is_fresh_only_once() -> None:
-    """After `count` records a reading as used, only a new uptime is fresh (`moved_on`)."""
+    """A health check uses a reading (`count`). The same reading and a later one then arrive.
+
+    Only the later one is treated as new (`moved_on`), because its uptime has changed.
+    """
     freshness = Freshness()
     reading = MetricsReading(
         asked_at=100,

@@ -49,9 +49,9 @@ def test_metrics_are_found_with_any_exporter_rules() -> None:
     ],
 )
 def test_unrelated_series_is_ignored(series) -> None:
-    """A metric that the exporter's rules omit is unknown. It is never treated as 0.
+    """The sample scrape lacks the under-replicated metric, but has a similar series of value 9.
 
-    A similar series replaces the under-replicated metric in the otherwise unchanged sample scrape.
+    The metric must be unknown (None): neither 9 nor 0. The other metrics keep their sample values.
     """
     metrics = read_metrics(f"{scrape_without('underrep')}\n{series} 9").metrics
     assert metrics == Metrics(
@@ -145,11 +145,12 @@ def test_starting_broker_reports_log_recovery_progress() -> None:
 
 
 def test_jvm_start_time_is_read_if_exported() -> None:
+    """The start time (``origin_ms``) is unknown until the scrape includes it."""
     assert read_metrics().origin_ms is None
 
     reading = read_metrics(f"{HEALTHY_SCRAPE}\nprocess_start_time_seconds 1.797488885249E9")
     assert reading.origin_ms == 1_797_488_885_249
-    assert reading.jvm is None
+    assert reading.jvm is None  # with an exporter, the process details come from the host
 
 
 def scrape_with_timeouts(count: int) -> str:
@@ -162,6 +163,10 @@ def test_failed_scrape_is_retried() -> None:
 
 
 def test_scrape_is_stale_while_the_timeout_counter_rises() -> None:
+    """The exporter reports jmx_scrape_timeout_total as 5 and then 6, or as a constant 5.
+
+    An exporter raises that counter when it times out and serves an old scrape instead.
+    """
     reading = read_metrics(first_responses=[scrape_with_timeouts(5), scrape_with_timeouts(6)])
     assert "serves a stale scrape" in reading.reason
 
@@ -207,6 +212,11 @@ def test_scrapes_after_the_first_are_filtered_until_the_rules_change() -> None:
 
 
 def test_scrape_filter_is_not_learned_from_a_starting_broker() -> None:
+    """A running broker restarts, recovers its logs for two readings, and then runs again.
+
+    A filtered scrape requests only the metrics seen before. A starting broker has different
+    metrics, so it must be scraped in full each time.
+    """
     exporter = FakeExporter()
     source = source_of(exporter, mbeans=OF_KRAFT)
     assert source.read().recovery is None
@@ -252,7 +262,7 @@ def test_custom_metric_names_replace_the_defaults() -> None:
     ],
 )
 def test_failure_has_a_reason_and_advice(reply, expected_reason) -> None:
-    reading = read_metrics(first_responses=[reply] * 2)
+    reading = read_metrics(first_responses=[reply] * 2)  # a retry would get the same reply
 
     assert reading.metrics is None
     assert expected_reason in reading.reason
@@ -272,10 +282,10 @@ class LargeScrape(io.BytesIO):
         return super().read(size)
 
 
-def test_a_reader_holds_only_a_small_piece_of_a_large_scrape() -> None:
-    """Hundreds of brokers are scraped at the same time.
+def test_only_a_small_piece_of_a_large_scrape_is_in_memory() -> None:
+    """`LargeScrape` sends 1 MB, and records the peak memory use between its reads.
 
-    `LargeScrape` sends 1 MB, and records the peak memory use between its reads.
+    The peak must stay far below 1 MB, because hundreds of brokers are scraped at the same time.
     """
     read_metrics()  # fills the caches of the libraries
     scrape = LargeScrape()

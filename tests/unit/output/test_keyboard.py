@@ -117,6 +117,10 @@ def test_mouse_and_pasted_input_are_ignored_and_keys_ignore_case(
 
 
 def test_line_mode_is_restored_while_the_terminal_is_released(shell: Shell) -> None:
+    """The program suspends its key handling to read a whole line, as a prompt does.
+
+    The terminal echoes that line. Afterwards, single keys are read without Enter again.
+    """
     shell.type(READ_LINE_KEY)
     shell.wait_for("line?")
     shell.type("yes\n")
@@ -127,7 +131,10 @@ def test_line_mode_is_restored_while_the_terminal_is_released(shell: Shell) -> N
 
 
 def test_a_run_in_the_background_leaves_the_terminal_alone(shell: Shell) -> None:
-    """`require_lines` asserts that the terminal is in its normal mode: line-buffered, with echo."""
+    """The program is suspended, continued in the background, and brought to the foreground.
+
+    Until it is back, the terminal must stay line-buffered with echo, which `require_lines` asserts.
+    """
     shell.type("\x1a")  # Ctrl-Z
     shell.wait_for("$ ")
     shell.require_lines()
@@ -135,9 +142,11 @@ def test_a_run_in_the_background_leaves_the_terminal_alone(shell: Shell) -> None
     shell.wait_for("background")
     time.sleep(0.1)  # long enough for the program to poll the terminal
     shell.require_lines()
+    # Touching the terminal from the background would have stopped the job.
     shell.type("jobs\n")
     assert "Stopped" not in shell.wait_for("Running")
 
+    # In the foreground, the program reads single keys again until it exits.
     shell.type("fg\n")
     shell.wait_for("foreground")
     shell.wait_until(lambda: not shell.reads_lines)
@@ -169,7 +178,11 @@ time.sleep(30)
 
 
 def test_terminal_hangup_is_reported_to_a_surviving_run(tmp_path: Path) -> None:
-    """The program writes its first key to FILE. A hangup arrives as the pseudo-key `HUNG_UP`."""
+    """The terminal closes under a program that survives, because the shell has disowned it.
+
+    The program writes the first key that it receives to FILE. That must be the pseudo-key
+    `HUNG_UP`.
+    """
     key_file = tmp_path / "heard"
     shell = Shell(f"FILE = {str(key_file)!r}{KEY_RECORDING_PROGRAM}")
     shell.type(f"{START} & disown\n")

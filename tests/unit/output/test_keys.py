@@ -44,7 +44,7 @@ def test_p_pauses_and_resumes_the_run(harness: KeyboardHarness) -> None:
 
     for is_paused, text in ((True, "p continue"), (False, "p pause")):
         harness.keyboard.press("p")
-        assert harness.report.is_held() is is_paused
+        assert harness.report.is_held() is is_paused  # whether the next stop must wait
         assert harness.key_help.is_paused is is_paused
         assert harness.key_help.text.startswith(text)
 

@@ -193,24 +193,33 @@ def test_refused_run_does_not_clear_the_broker_down_status(tmp_path: Path) -> No
 def test_a_broker_left_down_by_a_killed_run_is_shown_until_the_cluster_is_healthy(
     tmp_path: Path,
 ) -> None:
-    """A run without an outcome stands for a killed run. Exit code 5 means that a broker is down."""
+    """A run is killed while it restarts broker 1, so it never records an exit code.
+
+    The next run finds the unfinished restart in the file. It reports "broker down" as the last exit
+    code, until a health check shows that the broker is back.
+    """
     path = tmp_path / "roll.prom"
+
+    # One run succeeds. The next one writes that broker 1 is restarting, and never finishes.
     open_metrics_file(path, outcome=SUCCESS)
     killed_run = open_metrics_file(path)
     killed_run.follow(
         Progress(now=0, began=0, records=(Record(Broker(1, "n1"), state=State.RESTARTING),))
     )
     text_of_killed_run = killed_run.text()
-    killed_run.replace(path, text_of_killed_run)
-    for _ in range(2):  # runs that are killed as well
-        open_metrics_file(path)
-        assert parse_samples(path.read_text())["last_status"] == 5
+    killed_run.replace(path, text_of_killed_run)  # writes the file
 
+    # Two more runs are killed before any health check. The second inherits the first's status.
+    for _ in range(2):
+        open_metrics_file(path)
+        assert parse_samples(path.read_text())["last_status"] == BROKER_DOWN.status
+
+    # Start over from the file that the killed run left. This time, the next run finds the
+    # cluster healthy, so it shows the exit code of the successful run again.
     killed_run.replace(path, text_of_killed_run)
     later_run = open_metrics_file(path)
-    # A healthy check proves that the broker is back, so the first run's success shows again.
     later_run.follow(Progress(now=0, began=0, health=Health.HEALTHY))
-    assert parse_samples(later_run.text())["last_status"] == 0
+    assert parse_samples(later_run.text())["last_status"] == SUCCESS.status
 
 
 def test_an_unexpected_error_causes_one_warning(tmp_path: Path) -> None:

@@ -166,6 +166,10 @@ HEADER = "\nGROUP TOPIC PARTITION CURRENT-OFFSET LOG-END-OFFSET LAG CONSUMER-ID 
 def test_documented_lag_check_fails_for_a_lagging_group(
     tmp_path: Path, output: str, exit_code: int, last_line: str
 ) -> None:
+    """The manual's script reads ``output`` from a fake kafka-consumer-groups.sh.
+
+    It fails (exit code 1) if the lag in the sixth column exceeds 10,000, or if no row has a lag.
+    """
     assert run_check_script(LAG_CHECK, "kafka-consumer-groups.sh", output, tmp_path) == (
         exit_code,
         last_line,

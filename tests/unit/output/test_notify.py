@@ -120,6 +120,11 @@ def test_begin_and_end_events_are_sent_once(notifications: NotificationRecorder)
 def test_refused_run_sends_an_end_event_unless_the_operator_declined(
     code: str, expected_events: list[tuple[str, str | None]]
 ) -> None:
+    """A run ends with exit code 3 (refused) before it has touched a broker.
+
+    The end event carries the error code, or None if there is none. An operator who declined the
+    prompt already knows the result, so no event is sent.
+    """
     notifications = NotificationRecorder()
     notifications.notifier.take(Outcome(status=3, message="no broker was touched", code=code))
     assert [(event["event"], event["code"]) for event in notifications.events] == expected_events
@@ -166,12 +171,15 @@ def test_run_with_nothing_to_restart_sends_no_begin_event(
         (Step.WAITING, Health.UNKNOWN, "main/us-east: "),
         (Step.WAITING, Health.HEALTHY, ""),
         (Step.POST_STOP, Health.UNHEALTHY, "main/us-east: "),
-        (Step.HELD, Health.HEALTHY, "main/us-east: "),
+        (Step.HELD, Health.HEALTHY, "main/us-east: "),  # waiting for an operator to respond
         (Step.PAUSED, Health.HEALTHY, ""),  # the operator asked for this wait with --pause
     ],
 )
 def test_long_wait_is_notified_once(step: Step, health: Health, expected_text: str) -> None:
-    """An empty ``expected_text`` means that the wait is normal and sends no event."""
+    """The run stays in one step for over 20 minutes, which sends at most one waiting event.
+
+    An empty ``expected_text`` means that the wait is normal and sends no event.
+    """
     notifications = NotificationRecorder()
     notifications.enter_step(step, health)
     notifications.advance(seconds=299)  # a wait is notified after 5 minutes
@@ -257,7 +265,10 @@ def test_notify_failure_is_reported_once_and_triggers_no_event() -> None:
 def test_hung_notify_command_does_not_delay_the_recovery_commands(
     capfd: pytest.CaptureFixture[str],
 ) -> None:
-    """The recovery command of `BROKER_DOWN`, "ssh kafka1 start", must always be the last line."""
+    """A run ends with a broker down, and the --notify command hangs on the end event.
+
+    The recovery command, "ssh kafka1 start", is printed at once, and must stay the last line.
+    """
     writer = CapturedOutput()
     report = Report(writer)
     may_exit = threading.Event()
@@ -308,7 +319,7 @@ def test_shell_command_gets_the_event_on_stdin(
 
 
 def test_failure_includes_the_last_output(run_hook: Callable[..., str], tmp_path: Path) -> None:
-    """An empty problem means that the command succeeded."""
+    """Each command runs as a --notify hook, which returns why it failed, or "" on success."""
     for command, expected_problem in {
         "true": "",
         "exec >&- 2>&-; sleep 0.3": "",  # closes its output before it exits

@@ -147,7 +147,7 @@ RESTARTED_RECORD = replace(STOPPED_RECORD, state=State.RESTARTED, gone_at=14.0, 
     [
         (Record(NODE), ""),
         (STOPPED_RECORD, "p-stopping 10-99"),
-        (replace(STOPPED_RECORD, state=State.PENDING), "p-stopping 10-10"),
+        (replace(STOPPED_RECORD, state=State.PENDING), "p-stopping 10-10"),  # it never stopped
         (replace(STOPPED_RECORD, gone_at=14.0), "p-stopping 10-14, p-gone 14-99"),
         (
             replace(RESTARTED_RECORD, healthy_at=40.0, recovered_at=60.0),

@@ -85,7 +85,10 @@ def test_reason_is_logged_once_a_minute_and_again_in_the_next_wait() -> None:
 
 
 def test_quiet_prints_only_on_failure_with_all_warnings_first() -> None:
-    """`BROKERS` holds brokers 1 to 1000."""
+    """A --quiet run of 1,000 brokers prints nothing until it ends with a broker down.
+
+    It then prints the earlier warning, the summary, the error and the recovery commands.
+    """
     writer = CapturedOutput()
     report = Report(writer, quiet=True)
     report.say("a plan")
@@ -223,9 +226,10 @@ def test_warnings_problems_and_reasons_have_their_code_at_the_end_of_their_line(
 
 
 def test_quiet_still_shows_the_context_of_a_prompt() -> None:
-    """With ``asks``, output is shown until `enable_quiet` is called after the first prompt.
+    """A --quiet run prompts twice (``asks``): after the plan, and after the canary.
 
-    From then on, warnings and lines with ``keep`` are held back until the next prompt.
+    The plan is shown at once. After the first prompt, ordinary lines are dropped, while warnings
+    and lines marked ``keep`` are saved and shown before the second prompt.
     """
     writer = CapturedOutput()
     report = Report(writer, quiet=True, asks=True)

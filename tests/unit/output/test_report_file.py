@@ -274,7 +274,11 @@ def test_symlink_and_file_mode_are_preserved(tmp_path: Path, warnings: WarningRe
 def test_symlink_swapped_for_the_temporary_file_is_not_followed(
     tmp_path: Path, warnings: WarningRecorder
 ) -> None:
-    """The owner of the directory can make this swap while root writes its report there."""
+    """The temporary file is replaced by a symlink to a private file just before its chmod.
+
+    The private file must keep its mode. The owner of a directory could make this swap while root
+    writes a report there. Here, an audit hook makes it.
+    """
     directory = tmp_path / "theirs"
     protected_file = tmp_path / "precious"
     directory.mkdir()
@@ -487,9 +491,10 @@ def test_no_resume_command_is_offered_for_another_cluster(
 def test_no_resume_command_is_offered_for_a_run_with_other_options(
     tmp_path: Path, old_report: dict[str, Any]
 ) -> None:
-    """The command would lack the earlier run's options, such as those of an upgrade.
+    """An earlier run on host ops2 left brokers 2 and 3 to restart. This run has other options.
 
-    The earlier run left brokers 2 and 3 to restart. A resume command would begin with "go on with".
+    A resume command ("go on with ...") built from this run would lack the earlier options, such as
+    those of an upgrade. The warning therefore only says which --broker-ids to add.
     """
     old_report["host"] = "ops2"
 
@@ -580,8 +585,9 @@ def test_full_disk_warns_once_and_keeps_the_file(tmp_path: Path, warnings: Warni
 
 
 def test_write_to_a_hung_mount_times_out(tmp_path: Path, warnings: WarningRecorder) -> None:
+    """Writes hang. A flush gives up and warns once, whereas opening the file is an error."""
     file = open_report(tmp_path / "r.json", warnings)
-    file.is_responsive.clear()
+    file.is_responsive.clear()  # every write now blocks
     for _ in range(2):
         began = time.monotonic()
         file.put(PROGRESS)
@@ -596,7 +602,8 @@ def test_write_to_a_hung_mount_times_out(tmp_path: Path, warnings: WarningRecord
         UsageError, match=r"cannot be written: no response within 0.1 s. Choose a writable"
     ):
         file.open(timeout=0.1)
-    file.is_responsive.set()
+
+    file.is_responsive.set()  # the mount recovers
     file.flush()
     assert read_report(tmp_path / "r.json")
 
@@ -632,7 +639,10 @@ def test_stale_report_warning_comes_before_the_last_line(tmp_path: Path) -> None
 def test_report_on_stdout_is_complete_with_a_slow_reader(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Node.js gives its child processes non-blocking pipes."""
+    """A report of 300 brokers fills a non-blocking stdout pipe before anyone reads it.
+
+    The writer must wait and send the rest. Node.js gives its child processes such pipes.
+    """
     reader, writer = os.pipe()
     os.set_blocking(writer, False)
     monkeypatch.setattr(report_file, "STDOUT", writer)
@@ -662,9 +672,9 @@ def report_of_run(pid: int) -> dict[str, Any]:
 
 
 def test_report_on_stdout_is_the_only_output_there() -> None:
-    """This also holds if Python treats warnings as errors, as in some CI jobs.
+    """A run with `--report -` is refused (exit code 3), because nothing listens on port 1.
 
-    Nothing listens on port 1, so the run fails. All of stdout must still parse as JSON.
+    All of stdout must parse as JSON, even if Python treats warnings as errors, as in some CI jobs.
     """
     command = "-m kafka_rolling_restart --bootstrap-server 127.0.0.1:1 --dry-run --report -"
     environment = {**os.environ, "PYTHONWARNINGS": "error"}

@@ -284,6 +284,7 @@ def test_wide_characters_do_not_corrupt_the_live_area() -> None:
 
 
 def test_closed_terminal_raises_no_error() -> None:
+    """The terminal closes during a run. Logging, a direct write and a redraw must not raise."""
     tty = FakeTerminal()
     tty.show(STOPPING)
     tty.close()
@@ -309,7 +310,10 @@ def test_rich_is_not_loaded_where_it_is_not_needed() -> None:
 
 
 def test_view_uses_the_clock_of_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Other clocks do not count the time for which a laptop was suspended."""
+    """The run's `Clock` is fixed at an arbitrary time, and the live view must read that time.
+
+    Other clocks do not count the time for which a laptop was suspended.
+    """
     monkeypatch.setattr(Clock, "now", lambda _self: 28_800.0)
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setattr(os, "isatty", lambda _file: True)

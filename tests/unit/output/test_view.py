@@ -144,6 +144,7 @@ no brokers left to restart""": (replace(WAITING, records=()), 1001),
 
 @pytest.mark.parametrize("expected_text", ACTIVITY_CASES)
 def test_current_activity_is_shown_first(expected_text: str) -> None:
+    """Each case maps the expected first lines of the view to a run's progress and the time."""
     expected_lines = expected_text.split("\n")
     progress, now = ACTIVITY_CASES[expected_text]
     assert render(progress, now)[: len(expected_lines)] == expected_lines
@@ -211,8 +212,8 @@ TWO_RESTARTING = (DONE, *(replace(RESTARTING, broker=broker) for broker in BROKE
         ({"records": PENDING}, 1112, None),  # no broker has settled
         ({"rolling_since": None}, 1112, None),
         ({}, 1100, 180),  # the first one took 90 s, and two are left
-        ({}, 1130, 150),
-        ({"pause": 600.0}, 1100, 1380),  # a pause precedes each of the two restarts
+        ({}, 1130, 180 - 30),
+        ({"pause": 600.0}, 1100, 2 * (600 + 90)),  # a pause precedes each restart
         ({}, 1250, 90),  # the second is overdue, but the third still needs its 90 s
         ({"records": THIRD_SKIPPED}, 1100, 90),  # another user restarted the third
         # The elapsed time is deducted from the whole batch.
@@ -222,13 +223,18 @@ TWO_RESTARTING = (DONE, *(replace(RESTARTING, broker=broker) for broker in BROKE
         ({"records": (DONE, RESTARTING)}, 1200, None),  # the last broker is overdue
         # A controller restarts faster than a broker, so its time alone gives no estimate.
         ({"records": (RESTARTED_CONTROLLER, *PENDING)}, 1030, None),
+        # The controller finished at 1030, so broker 1 took only 70 s. Two brokers are left.
         ({"records": (RESTARTED_CONTROLLER, DONE, *PENDING[1:])}, 1100, 140),
     ],
 )
 def test_estimate_is_based_on_the_restarts_so_far(
     changes: dict[str, Any], now: float, expected_s: float | None
 ) -> None:
-    """In `STOPPING`, broker 1 took 90 s, broker 2 was stopped at time 1100, and 3 is pending."""
+    """Broker 1 took 90 s, broker 2 was stopped at time 1100, and broker 3 is pending.
+
+    Each case applies ``changes`` to that run, and expects the seconds left at time ``now``. None
+    means that there is no estimate.
+    """
     assert replace(STOPPING, **changes).left_s(now) == expected_s
 
 
@@ -310,12 +316,13 @@ def test_map_shows_a_symbol_per_node_by_rack_or_only_the_legend(expected_text: s
 
 
 def test_narrow_map_omits_ids_and_wraps_the_legend() -> None:
-    """`fleet_progress` uses three racks, and marks the first five brokers as restarted."""
+    # Rack a has eight brokers, whose ids do not fit in 24 columns.
     brokers = [replace(broker, rack="a" if broker.id < 9 else "b") for broker in FLEET[:9]]
     progress = replace(STOPPING, records=tuple(map(Record, brokers)))
     lines = text_of(cluster_map(progress, width=24, height=8))
     assert lines == ["rack a  ○○○○○○○○", "rack b  ○", "○ 9 pending"]
 
+    # Five of nine brokers in three racks are restarted. Their legend exceeds 30 columns.
     progress = fleet_progress(size=9, snapshot=Snapshot(at=1020, under_replicated=0, controller=4))
     legend = text_of(cluster_map(progress, width=30, height=8))[3:]  # below the three racks
     assert legend == ["● 5 restarted  ○ 4 pending", "* controller 4"]

@@ -31,7 +31,10 @@ class BusyTickingSink(Sink):
 
 
 def test_ticks_continue_if_one_is_due_right_after_an_item() -> None:
-    """The sink mixes items with immediate ticks, and sets `done` on the first tick after 1 s."""
+    """For 1 s, the sink keeps queuing items while it asks for ticks (`idle` calls) at once.
+
+    The writer thread must not hang. If it is still ticking after that second, the sink sets `done`.
+    """
     sink = BusyTickingSink()
     sink.writer = Writer(sink)
     sink.writer.put("item")

@@ -57,7 +57,10 @@ def test_anything_but_one_complete_entry_is_rejected(text: str) -> None:
 
 @pytest.mark.parametrize("fragment", ["a", '"', "\\", "/*", "'\\", "a=b ", " "])
 def test_input_as_large_as_the_file_limit_is_handled(fragment: str) -> None:
-    """A quadratic parser would not finish."""
+    """An unterminated entry repeats one fragment up to the file size limit.
+
+    It is rejected (None). A parser that takes quadratic time would hang this test.
+    """
     assert parse_jaas("M required " + fragment * (TEXT_LIMIT // len(fragment))) is None
 
 

@@ -21,7 +21,11 @@ def test_only_reveal_exposes_a_secret() -> None:
 
 
 def test_passwords_are_removed_from_the_environment_or_prompted_for() -> None:
-    """Tasks and their child processes would otherwise inherit them, even the unused ones."""
+    """The environment has four of the tool's passwords, and two variables meant for tasks.
+
+    All four are removed, even the unused ones, so that tasks cannot inherit them. Only the sudo
+    password has no variable, so only it is prompted for.
+    """
     task_variables = {"MY_PASSWORD": "b", f"{PREFIX}VAULT_PASSWORD": "a"}
     environ = {f"{PREFIX}SSH_PASSWORD": "a", f"{PREFIX}KEY_PASSPHRASE": "b", **task_variables}
     environ |= {f"{PREFIX}JMX_PASSWORD": NOT_UTF_8, f"{PREFIX}ZOOKEEPER_KEY_PASSPHRASE": "d"}
@@ -44,7 +48,10 @@ def test_empty_password_variable_is_treated_as_unset() -> None:
 
 
 def test_password_accepted_by_one_host_survives_rejection_by_another() -> None:
-    """`refused_by` names a host only if the password is considered wrong."""
+    """Host a accepts a password, and host b then rejects it.
+
+    The password cannot have been mistyped, so no rejection is recorded in `refused_by`.
+    """
     trial = Trial()
     trial.end(host="a", is_right=True)
     trial.end(host="b", is_right=False)

@@ -77,7 +77,10 @@ def test_of_two_keys_the_one_from_a_trusted_ca_is_used(kind: str) -> None:
     ],
 )
 def test_trusted_entries_leave_the_issuer_of_a_key_untrusted(name: str, subjects: set[str]) -> None:
-    """ca-b is a trusted entry. ca-a is only in the chain of the key client-a, so it is left out."""
+    """The store has the keys client-a and client-b, and lists ca-b as a trusted entry.
+
+    Those three certificates are trusted. ca-a is only in the chain of client-a, so it is not.
+    """
     assert set(certificates_by_subject(trust_store(STORES / name))) == subjects
 
 
@@ -124,7 +127,7 @@ def test_a_pem_file_may_begin_with_a_dated_comment(tmp_path: Path) -> None:
 
 
 def test_a_store_may_be_a_pipe(tmp_path: Path) -> None:
-    """Both the PEM file and the PKCS #12 file contain one certificate."""
+    """A PEM store and a PKCS #12 store, each with one certificate, are read from a pipe."""
     for path in CertificateAuthority(tmp_path).file, STORES / "trust.p12":
         reader, writer = os.pipe()
         os.write(writer, path.read_bytes())
