@@ -247,6 +247,11 @@ def test_reassignments_are_waited_for_only_on_request(
 def test_raised_min_isr_blocks_the_stop_if_availability_is_required(
     is_required, expected_exit_code, expected_stops
 ) -> None:
+    """A topic has two replicas, and its min ISR has been raised to 2, so any stop blocks writes.
+
+    If availability is required, the run refuses to stop the broker (exit code 3).
+    """
+
     def placement(stopping=None, _timeout=None) -> Placement:
         # A request about specific brokers omits a min ISR that does not affect their stop.
         min_isr = 2 if stopping is None else None

@@ -103,6 +103,11 @@ def test_not_stopped_message_uses_singular_and_plural() -> None:
 def test_shrunk_batch_keeps_the_stoppable_brokers_or_else_its_first(
     blocked_brokers, allowed_brokers, expected_batch
 ) -> None:
+    """Brokers 1 to 3 can no longer be stopped together, so their batch must shrink.
+
+    It keeps the ``allowed_brokers``, except for the ``blocked_brokers``, which another process is
+    already stopping. If that leaves none or all three, only broker 1 is kept.
+    """
     removed_from_marker: list[Broker] = []
     roll: Any = SimpleNamespace(
         marker=SimpleNamespace(remove=removed_from_marker.extend),

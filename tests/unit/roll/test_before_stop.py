@@ -216,7 +216,10 @@ def test_broker_with_an_unknown_original_jvm_is_not_treated_as_restarted() -> No
 
 
 def test_stop_that_is_not_safe_is_postponed_until_the_time_limit() -> None:
-    """The plan has broker 2, a voter that the quorum needs while voter 3 lags."""
+    """The plan has broker 2, a voter that the quorum needs while voter 3 lags.
+
+    Voter 3 never catches up. The run postpones the stop repeatedly, and gives up after 60 s.
+    """
     voter_3_lags = three_voter_state(3)
     world = world_with_gate_states(voter_3_lags)
 
@@ -227,6 +230,10 @@ def test_stop_that_is_not_safe_is_postponed_until_the_time_limit() -> None:
 
 
 def test_voter_is_not_stopped_if_the_second_read_of_the_quorum_fails() -> None:
+    """The check before the stop finds three healthy voters, but a second quorum request times out.
+
+    The run gives up without touching a broker (exit code 3).
+    """
     world = world_with_gate_states(three_voter_state())
     world.registry.quorum = raising(RegistryUnavailable("timed out"))
 
@@ -241,6 +248,11 @@ def test_voter_is_not_stopped_if_the_second_read_of_the_quorum_fails() -> None:
 def test_warning_names_the_externally_stopped_broker_once(
     max_unavailable: int, expected_prefix: str
 ) -> None:
+    """Another user restarts broker 1 shortly before this run would stop it.
+
+    The broker stays registered for 9 s, so the run finds it shutting down and postpones its stop.
+    The warning adds the broker's name to the reason only in a batch.
+    """
     external_restart = Fault(FaultKind.RESTARTED_EXTERNALLY, delay_s=4.0)
     behaviours = (
         BrokerBehaviour(unregisters_after_s=9.0),
@@ -266,7 +278,7 @@ def test_stop_is_sent_at_most_8_s_after_the_lock_check() -> None:
     roll = world.make_roll()
     roll.lease = Lease(world.lock, asked_at=roll.clock.now() - 8.0)
 
-    assert too_late_to_send(roll) == ""
+    assert too_late_to_send(roll) == ""  # There is no reason to withhold the stop yet.
 
     roll.clock.sleep(0.1)
     assert "is 8 s old, which is too old for a stop" in too_late_to_send(roll)
@@ -300,9 +312,10 @@ def test_signal_that_prevents_a_stop_sets_the_exit_code(refused_stops: int) -> N
             world.signals.handle(signal.SIGTERM)
         return True
 
+    # The run flushes its report just before each attempt to send the stop.
     world.report_file.flush = send_sigterm_before_the_stop  # type: ignore[method-assign]
 
-    world.run_expecting(exit_code=143)
+    world.run_expecting(exit_code=128 + signal.SIGTERM)
 
     assert world.output.count("then retrying") == refused_stops
     assert not world.stops

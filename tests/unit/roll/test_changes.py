@@ -104,7 +104,11 @@ def test_failed_read_after_the_restart_is_retried():
 @pytest.mark.parametrize(
     "reboot", [None, TaskBehaviour(duration_s=20, reboots=True)], ids=["no task", "reboot"]
 )
-def test_single_edit_to_the_default_finishes_on_an_unchecked_host(reboot):
+def test_lowering_retention_to_the_default_in_an_unreadable_file_only_warns(reboot):
+    """The operator lowers the retention to Kafka's default, in a file that the tool cannot read.
+
+    The run sees the change only after the restart. No line is lost, so it warns and finishes.
+    """
     world = FileWorld(running=LONG_RETENTION, in_file=DEFAULT_RETENTION, post_stop=reboot)
 
     def set_reboot_option():
@@ -135,10 +139,13 @@ def test_planned_default_survives_an_upgrade_that_removes_another_line():
     assert world.run().exit_code == 0
 
 
-@pytest.mark.parametrize("can_read_file", [True, False], ids=["checked", "unchecked"])
+@pytest.mark.parametrize("can_read_file", [True, False], ids=["readable file", "unreadable file"])
 @pytest.mark.parametrize("post_stop", [UPGRADE, None], ids=["by a task", "by the start"])
-def test_single_edit_to_the_default_finishes_at_any_moment(post_stop, can_read_file):
-    """The retention is edited after the stop. No line is lost, so the run only warns."""
+def test_lowering_retention_to_the_default_during_the_restart_only_warns(post_stop, can_read_file):
+    """After the stop, a task or the start command lowers the retention to Kafka's default.
+
+    No line is lost, so the run treats the change as intended, and only warns about deleted data.
+    """
     world = world_with_replaced_file(OPERATOR_FILE | DEFAULT_RETENTION, post_stop=post_stop)
     world.can_read_file = can_read_file
 
@@ -149,6 +156,10 @@ def test_single_edit_to_the_default_finishes_at_any_moment(post_stop, can_read_f
 
 
 def test_kafka_sample_file_is_refused_even_if_no_line_was_removed():
+    """Kafka's sample file has replaced the operator's file.
+
+    Both have the same settings, but the sample's values for log.dirs and retention would lose data.
+    """
     world = FileWorld(running=OPERATOR_FILE, in_file=KAFKA_SAMPLE_FILE)
     with pytest.raises(Refused):
         world.make_roll()
@@ -198,7 +209,11 @@ def test_default_in_a_file_that_lost_other_lines_is_refused():
         ).make_roll()
 
 
-def test_single_edit_after_the_preflight_is_not_blamed_on_the_upgrade():
+def test_retention_edit_after_the_preflight_is_not_blamed_on_the_upgrade():
+    """The operator lowers the retention to Kafka's default between the preflight and the stop.
+
+    The upgrade leaves the file alone, so the run finishes.
+    """
     world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION, post_stop=UPGRADE)
     change_after_preflight(world, in_file=DEFAULT_RETENTION)
     assert world.run().exit_code == 0
@@ -265,9 +280,13 @@ def test_settings_that_the_preflight_could_not_read_are_read_before_the_stop():
 
 
 @pytest.mark.parametrize(
-    "failing_requests", [range(1, 100), range(2, 100)], ids=["always", "afterwards"]
+    "failing_requests", [range(1, 100), range(2, 100)], ids=["always", "after the preflight"]
 )
 def test_unreadable_settings_warn_under_quiet(failing_requests):
+    """Requests for the broker's settings time out, from the first or from the second onwards.
+
+    Request 1 is sent by the preflight. In both cases, the run finishes with a warning.
+    """
     world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION, plan_size=1)
     world.fail_settings_requests(failing_requests)
 
@@ -350,11 +369,25 @@ def test_line_that_was_harmless_before_the_stop_stays_accepted(change_after_stop
     assert world.run().exit_code == 0
 
 
-@pytest.mark.parametrize("can_read_file", [True, False], ids=["checked", "unchecked"])
-@pytest.mark.parametrize("value", ["zk1:2181", None], ids=["Kafka 3", "Kafka 4"])
-def test_edit_to_the_default_finishes_although_an_obsolete_line_is_removed(value, can_read_file):
+@pytest.mark.parametrize("can_read_file", [True, False], ids=["readable file", "unreadable file"])
+@pytest.mark.parametrize(
+    "reported_value",
+    [
+        pytest.param("zk1:2181", id="Kafka 3"),
+        # Kafka 4 no longer knows zookeeper.connect, so it reports no value for it.
+        pytest.param(None, id="Kafka 4"),
+    ],
+)
+def test_lowering_retention_to_the_default_and_removing_an_obsolete_line_is_accepted(
+    reported_value, can_read_file
+):
+    """The operator lowers the retention to Kafka's default, and removes zookeeper.connect.
+
+    A default value together with a lost line normally suggests a replaced file. This line is
+    obsolete, so the run finishes.
+    """
     world = FileWorld(
-        running=LONG_RETENTION | {"zookeeper.connect": value}, in_file=DEFAULT_RETENTION
+        running=LONG_RETENTION | {"zookeeper.connect": reported_value}, in_file=DEFAULT_RETENTION
     )
     world.can_read_file = can_read_file
     assert world.run().exit_code == 0

@@ -48,6 +48,11 @@ def advice_after_crash(node_index: int, after_stop: int, delay_s: float) -> list
     ids=["in the plan", "outside the plan"],
 )
 def test_start_command_is_shown_for_a_broker_that_died(broker_id: int, extra_advice: str) -> None:
+    """The plan has brokers 1 and 2. Broker 2 or 3 crashes 10 s after broker 1 is stopped.
+
+    Only broker 2 is in the resume command, so only its advice says to leave its id out if it was
+    decommissioned.
+    """
     advice = advice_after_crash(node_index=broker_id - 1, after_stop=1, delay_s=10.0)
 
     start_command = f"ssh n{broker_id} 'service kafka{broker_id} start'"
@@ -55,20 +60,26 @@ def test_start_command_is_shown_for_a_broker_that_died(broker_id: int, extra_adv
 
 
 def test_no_separate_advice_is_shown_for_a_restarted_broker_that_died() -> None:
-    """The final message already covers that broker."""
+    """Broker 1 crashes after this run has restarted it.
+
+    The final message covers that broker, so no separate warning says how to start it.
+    """
     assert advice_after_crash(node_index=0, after_stop=1, delay_s=10.0) == []
 
 
 def test_no_start_command_is_shown_for_a_broker_that_died_before_any_stop() -> None:
+    """Broker 2 crashes as the run begins. No warning advises the operator to start it."""
     assert advice_after_crash(node_index=1, after_stop=0, delay_s=0.0) == []
 
 
 def test_summary_is_printed_despite_an_absent_controller_with_an_unknown_host() -> None:
+    """A controller crashes during the roll, and the run has no host or start command for it."""
     voter_crash = Fault(
         FaultKind.VOTER_CRASHES, node_index=2, after_stop=1, delay_s=8.0, duration_s=900.0
     )
     world = World(Schedule(registry=KRAFT, faults=(voter_crash,)))
     world.roll = world.make_roll()
+    # Forget the hosts of the controllers, which are not in the plan.
     world.roll.hosts = {node.id: world.roll.hosts[node.id] for node in world.roll.plan}
 
     assert world.restart_plan().code == "cluster-not-healthy"
@@ -144,7 +155,11 @@ def test_late_broker_does_not_hide_that_a_foreign_kafka_was_stopped(
 def test_stopped_foreign_kafka_is_reported_if_the_broker_on_its_host_is_late(
     registers_after_s, max_unavailable, expected_code
 ):
-    """The time limit is 60 s. The foreign Kafka is a node of another cluster on the same host."""
+    """The stop command of broker 1 also stops a node of another cluster on the same host.
+
+    Broker 1 then misses the 60 s limit. The last error mentions the other node once, whether broker
+    1 is only slightly late or is still starting when the run exits.
+    """
     late_broker = BrokerBehaviour(
         registers_after_s=registers_after_s, stop=CommandBehaviour(stops_nodes=OWN_AND_FOREIGN_NODE)
     )
@@ -218,7 +233,11 @@ def stop_all_then_hit_a_bug(world: World) -> tuple[str, list[int]]:
 def test_after_a_bug_the_start_is_retried_every_15_s_until_the_time_limit(
     start_attempts: Sequence[CommandBehaviour], expected_delays_s: list[int], expected_text: str
 ) -> None:
-    """The time limit is 60 s. The delays are measured from the bug to each start command."""
+    """An internal error occurs while the broker is stopped, and the time limit is 60 s.
+
+    The delays are measured from the error to each start command. At least three attempts are made
+    before the run gives up, even if the second and third come after the limit.
+    """
     message, start_delays_s = stop_all_then_hit_a_bug(
         SingleRestartWorld(replace(SLOW_BROKER, start_attempts=tuple(start_attempts)))
     )

@@ -43,8 +43,10 @@ def test_election_is_repeated_until_every_preferred_leader_is_back() -> None:
 
 
 def test_wait_for_preferred_leaders_has_a_time_limit() -> None:
+    """Partition 0 returns to its preferred leader, but another broker keeps leading partition 1."""
     clock = WorldClock()
     started_at = clock.now()
+    # Each response lists the partitions that another broker leads. The last response repeats.
     result = wait_for_leaders(Elections([PARTITION_0, PARTITION_1], [PARTITION_1]), clock)
 
     assert result == Elected(back=(PARTITION_0,), away=(PARTITION_1,))
@@ -73,11 +75,12 @@ def test_restarted_broker_regains_leadership_before_the_streak_ends() -> None:
     assert world.elect_leaders.requests == [[1], [1]]
     assert world.roll.progress.records[0].leads_again == 2
 
-    first_line, second_line = [
+    # The election is reported before the restart summary, which follows the health checks.
+    election_line, summary_line = [
         line for line in world.console.lines if "restarted: down" in line or "leads " in line
     ]
-    assert "leads 2 partitions again" in first_line
-    assert "leads 2 partitions again" not in second_line
+    assert "leads 2 partitions again" in election_line
+    assert "leads 2 partitions again" not in summary_line
 
 
 def test_no_election_for_a_controller_or_an_externally_restarted_broker() -> None:
@@ -128,12 +131,14 @@ def test_broker_that_dies_during_the_election_fails_the_run() -> None:
     ],
 )
 def test_preflight_reports_why_leaders_cannot_be_elected(response, expected_reason) -> None:
+    # While election requests succeed, the check leaves elections enabled.
     world = run_with_elections([])
     check_leader_election(world.roll)
 
     assert world.roll.elects_leaders
     assert "[leaders-" not in world.output
 
+    # If the request fails or cannot be sent (None), the check disables them and says why.
     world.roll.registry.elect_preferred = Elections(response)  # type: ignore[method-assign]
     check_leader_election(world.roll)
     assert not world.roll.elects_leaders
@@ -163,9 +168,9 @@ def test_election_is_retried_for_at_most_30_s(responses, expected_result, expect
 
 
 def test_broker_that_keeps_losing_its_leadership_ends_the_run() -> None:
-    """Each failed health check causes another election.
+    """A health check fails after each election, and the broker has lost its leadership again.
 
-    The first election and the three after a loss of leadership make eight requests.
+    The run aborts after the first election and three repeats, although nine are prepared.
     """
     world = SingleRestartWorld()
     # Each election takes two requests: one moves the partition, and one confirms the result.
@@ -182,4 +187,4 @@ def test_broker_that_keeps_losing_its_leadership_ends_the_run() -> None:
     world.check_command_error = fails_after_each_election  # type: ignore[method-assign]
 
     assert "lost partition leadership 3 times" in world.run_expecting(exit_code=4)
-    assert len(elections.requests) == 8
+    assert len(elections.requests) == (1 + 3) * 2

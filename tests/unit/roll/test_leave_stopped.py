@@ -108,6 +108,11 @@ def test_host_is_not_rebooted_if_an_upgrade_loses_a_line():
 
 
 def test_recovery_steps_do_not_quote_the_command_in_an_error():
+    """The upgrade removes the retention line and starts the broker, which is stopped again.
+
+    The request for the topics at risk fails with an error that contains a command in backticks. The
+    steps omit that error, because a shell might run the command if they are pasted.
+    """
     world = with_package_autostart(world_with_replaced_file(FILE_WITHOUT_RETENTION))
     acl_error = "an ACL is missing. To add it, run `kafka-acls.sh --add`"
     world.registry.topic_settings = raising(RegistryDenied(acl_error))
@@ -200,6 +205,10 @@ def test_broker_that_has_started_without_a_line_is_stopped(schedule):
 
 
 def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
+    """Another process starts broker 1 without its retention line, 30 s after its stop.
+
+    The run stops it again before Kafka deletes data, instead of waiting for the 600 s task.
+    """
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION, post_stop=TaskBehaviour(duration_s=600, on_host=True)
     )
@@ -222,6 +231,10 @@ def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
 
 
 def test_broker_that_is_still_starting_at_the_limit_is_stopped():
+    """Broker 1 starts without its retention line, and has not joined by the 60 s limit.
+
+    The run stops it a second time, because it would delete data once it has started.
+    """
     behaviours = (BrokerBehaviour(registers_after_s=200), HEALTHY_BROKER, HEALTHY_BROKER)
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None, brokers=behaviours)
     run_until_left_stopped(world, expected_stops=2)
@@ -259,7 +272,11 @@ def test_recovery_steps_keep_the_old_log_directory_if_log_dirs_was_also_lost():
 
 
 def test_broker_that_comes_back_after_the_limit_is_stopped_too():
-    """Brokers 1 and 3 form a batch. Broker 1 joins after the 60 s limit, while 3 still recovers."""
+    """Brokers 1 and 3 form a batch, and the run cannot see their lost retention line in advance.
+
+    Broker 1 joins after the 60 s limit, while broker 3 is still recovering its logs. Both would
+    delete data, so both are stopped again and recorded in the marker.
+    """
     behaviours = (
         BrokerBehaviour(registers_after_s=80),
         HEALTHY_BROKER,
@@ -281,6 +298,10 @@ def test_broker_that_comes_back_after_the_limit_is_stopped_too():
 
 
 def test_guard_does_not_start_the_broker_if_the_tool_is_killed_during_the_second_stop():
+    """Broker 1 starts without its retention line, so the run stops it a second time.
+
+    The tool is killed during that stop. The broker stays down, and the marker lists the lost line.
+    """
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION,
         post_stop=None,
@@ -305,12 +326,16 @@ def test_guard_is_dismissed_after_an_ssh_cut_during_the_upgrade():
 
 
 def test_guard_that_loses_its_connection_while_it_is_dismissed_is_replaced():
+    """The upgrade removes the retention line, and SSH is cut as the run dismisses the guard.
+
+    A disconnected guard would start the broker, so the run must replace it.
+    """
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     guard = world.hosts[0].guard
-    dismiss_guard = guard.rest
+    dismiss_guard = guard.rest  # disarms the guard, and returns whether it confirmed that
 
     def cut_once():
-        if world.roll.data_losses:
+        if world.roll.data_losses:  # The run has detected the lost line.
             guard.rest = dismiss_guard
             world.machines[0].cut_connections()
         return dismiss_guard()
@@ -340,13 +365,18 @@ def assert_operator_is_told_to_stop_broker(world):
 
 
 def test_broker_is_not_reported_as_left_stopped_unless_its_guard_confirms():
+    """The upgrade removes the retention line, so the run dismisses the broker's guard.
+
+    The guard does not confirm, and may still start the broker. The operator is told to stop it.
+    """
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     guard = world.hosts[0].guard
-    dismiss_guard = guard.rest
+    dismiss_guard = guard.rest  # disarms the guard, and returns whether it confirmed that
 
     def dismiss_without_confirmation():
         is_confirmed = dismiss_guard()
-        return False if world.roll.data_losses else is_confirmed
+        is_loss_detected = bool(world.roll.data_losses)
+        return False if is_loss_detected else is_confirmed
 
     guard.rest = dismiss_without_confirmation
 
@@ -354,6 +384,11 @@ def test_broker_is_not_reported_as_left_stopped_unless_its_guard_confirms():
 
 
 def test_broker_is_not_reported_as_left_stopped_if_its_guard_cannot_be_replaced():
+    """The upgrade removes the retention line, so broker 1 must stay stopped.
+
+    Its guard loses the SSH connection, and no new guard can be started. The old guard may still
+    start the broker, so the operator is told to stop it.
+    """
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     finish_task = world.on_task_finished
 
@@ -370,6 +405,7 @@ def test_broker_is_not_reported_as_left_stopped_if_its_guard_cannot_be_replaced(
 
 
 def test_stop_without_an_effect_is_left_to_the_operator():
+    """Broker 1 starts without its retention line, and the command to stop it again does nothing."""
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None)
     server = world.servers[0]
     record_start = world.on_start_command
@@ -382,11 +418,16 @@ def test_stop_without_an_effect_is_left_to_the_operator():
 
     assert_operator_is_told_to_stop_broker(world)
 
-    assert len(server.jvms) == 2
+    assert len(server.jvms) == 2  # the original process and the new one
     assert server.alive
 
 
 def test_stop_is_retried_while_the_host_is_unreachable():
+    """Broker 1 starts without its retention line, and SSH fails for 30 s before the second stop.
+
+    The run tells the operator to stop the broker, even with --quiet, and retries until its own stop
+    succeeds.
+    """
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None)
     read_topic_settings = world.registry.topic_settings
 
@@ -439,6 +480,10 @@ def test_broker_is_stopped_while_its_start_command_still_runs(start_duration_s):
 
 
 def test_broker_is_stopped_although_its_metrics_do_not_come_back():
+    """Broker 1 starts without its retention line, while its metrics proxy is down.
+
+    The run does not wait for the metrics: it stops the broker again within 5 s of its joining.
+    """
     proxy_fails = Fault(
         FaultKind.PROXY_DOWN, node_index=0, after_stop=1, delay_s=1, duration_s=2000
     )
@@ -547,6 +592,11 @@ def test_broker_that_a_task_starts_twice_is_stopped_twice():
 
 
 def test_broker_gets_another_stop_if_its_host_cannot_tell_whether_it_runs():
+    """The upgrade removes the retention line and starts the broker.
+
+    Once the run has detected the lost line, the search for the process is inconclusive. The broker
+    may be running, so it gets a second stop.
+    """
     world = with_package_autostart(world_with_replaced_file(FILE_WITHOUT_RETENTION))
     host = world.hosts[0]
     find_process = host.find_process
@@ -562,6 +612,7 @@ def test_broker_gets_another_stop_if_its_host_cannot_tell_whether_it_runs():
 
 
 def test_broker_whose_process_does_not_exit_is_left_to_the_operator():
+    """Broker 1 starts without its retention line, and hangs when the run stops it again."""
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None)
     server = world.servers[0]
     record_start = world.on_start_command
@@ -627,7 +678,10 @@ def test_broker_that_our_slow_start_command_starts_again_is_stopped_again(exits_
 
 
 def test_failed_second_stop_is_not_waited_for_twice():
-    """The second stop has no effect, and no third is sent when the slow start command exits."""
+    """Broker 1 starts without its retention line, so the run stops it again, but without effect.
+
+    The start command exits only later, after 50 s. That must not cause a third stop.
+    """
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION,
         post_stop=None,

@@ -61,15 +61,21 @@ def test_marker_is_read_again_until_that_succeeds():
 
 
 def test_resume_command_that_ignores_a_lockout_of_the_last_broker_clears_it():
-    """The first run records a lockout by broker 4. A run for broker 3 must keep that record."""
+    """Broker 4 locks its clients out, and two later runs ignore that with --ignore-clients.
+
+    Both are treated as resume commands, because they have --started-before.
+    """
     world = world_that_locks_clients_out()
 
+    # The first run aborts, and records the lockout in the marker.
     assert world.run_cli(*SHORT_RUN, "--watch-clients", "--broker-ids=4").exit_code == 4
 
+    # Restarting another broker keeps the record.
     other_broker_options = ("--broker-ids=3", "--started-before=1s", "--ignore-clients=*")
     assert world.run_cli(*SHORT_RUN, *other_broker_options).exit_code == 0
     assert world.lock.marker
 
+    # Restarting broker 4 clears it.
     resume_options = ("--broker-ids=4", "--started-before=1s", "--ignore-clients=*")
     assert world.run_cli(*SHORT_RUN, *resume_options).exit_code == 0
     assert world.lock.marker == ""

@@ -65,6 +65,11 @@ def test_broker_whose_offsets_fell_back_is_left_stopped(offset):
 
 
 def test_steps_for_several_log_directories_cover_duplicate_partitions():
+    """A broker with two log directories comes back empty, and either directory could be new.
+
+    Kafka may have created the lost partitions again in the other directory. The steps warn that it
+    does not start with two copies of a partition.
+    """
     world = single_replica_cluster(offset_after_restart=0, file={"log.dirs": "/a,/b"})
     steps = "\n".join(assert_first_broker_is_left_stopped(world).steps)
 
@@ -85,6 +90,10 @@ def test_broker_that_kept_its_data_or_lost_only_its_last_records_continues(offse
 
 @pytest.mark.parametrize("delay_s", [2, 20])
 def test_partition_that_responds_late_is_still_compared(delay_s):
+    """Broker 1 comes back empty, and reports no offset (None) until it leads its partition.
+
+    The run waits for the offset, and detects the loss.
+    """
     world = single_replica_cluster(offset_after_restart=0)
     offset_of = world.high_watermark_of
 
@@ -98,12 +107,17 @@ def test_partition_that_responds_late_is_still_compared(delay_s):
 
 
 def test_empty_broker_is_stopped_while_its_start_command_still_runs():
+    """Broker 1 comes back without its data, and its start command takes 50 s to exit.
+
+    The run stops the broker again within 5 s of its joining the cluster.
+    """
     slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=50),))
     world = single_replica_cluster(offset_after_restart=0, brokers=(slow_start,) * 3)
 
     assert_first_broker_is_left_stopped(world)
 
-    assert world.stops[1].at - world.servers[0].jvm.registered_at < 5
+    second_stop = world.stops[1]
+    assert second_stop.at - world.servers[0].jvm.registered_at < 5
 
 
 def test_empty_broker_is_stopped_after_a_reboot():
@@ -115,13 +129,17 @@ def test_empty_broker_is_stopped_after_a_reboot():
 
 def test_empty_broker_is_stopped_even_if_its_settings_cannot_be_read():
     world = single_replica_cluster(offset_after_restart=0)
-    world.fail_settings_requests(range(1, 100))
+    every_request = range(1, 100)
+    world.fail_settings_requests(every_request)
     assert_first_broker_is_left_stopped(world)
 
 
 @pytest.mark.parametrize("offset", [0, None], ids=["on this broker", "on another broker"])
 def test_recreated_topic_is_not_treated_as_data_loss(offset):
-    """The topic gets a new id with each stop, as if it had been deleted and created again."""
+    """The topic gets a new id with each stop, as if it had been deleted and created again.
+
+    The restarted broker reports offset 0, or None if the new partition is on another broker.
+    """
     world = single_replica_cluster(offset_after_restart=offset)
     world.topic_id = lambda: f"created after {len(world.stops)} stops"
 
@@ -132,6 +150,10 @@ def test_recreated_topic_is_not_treated_as_data_loss(offset):
 
 
 def test_topic_that_gets_its_first_id_from_an_upgrade_is_still_compared():
+    """A topic has no id before the restart. Afterwards it has one, and its offset has fallen to 0.
+
+    A first id does not mean that the topic was created again, so the run detects data loss.
+    """
     world = single_replica_cluster(offset_after_restart=0)
     world.topic_id = lambda: "new" if world.stops else ""
     assert_first_broker_is_left_stopped(world)
@@ -171,6 +193,10 @@ def test_failed_request_before_the_stop_is_retried():
 
 
 def test_failed_request_for_topic_ids_does_not_turn_a_new_topic_into_a_loss():
+    """A topic is deleted and created again during the restart, so it has a new id and offset 0.
+
+    The first request for its id times out. The run must still not report data loss.
+    """
     world = single_replica_cluster(offset_after_restart=0, plan_size=1)
     world.topic_id = lambda: f"created after {len(world.stops)} stops"
     read_placement = world.registry.placement
@@ -190,6 +216,7 @@ def test_failed_request_for_topic_ids_does_not_turn_a_new_topic_into_a_loss():
 
 
 def test_replicated_cluster_gets_no_request_for_offsets():
+    """Each partition has three replicas, so an empty broker can fetch its data from the others."""
     world = FileWorld(running=OPERATOR_FILE, in_file=OPERATOR_FILE, replication_factor=3)
     world.registry.offset_source = raising(AssertionError("offsets were requested"))
 
@@ -229,14 +256,18 @@ def test_no_configuration_check_accepts_the_loss():
 def test_later_runs_are_refused_until_the_broker_is_back():
     world = cluster_whose_first_broker_comes_back_empty()
 
+    # The first run detects the loss, and leaves broker 1 stopped.
     assert world.run_cli(*SHORT_RUN).exit_code == 5
 
+    # The second run is refused, and repeats the recovery steps.
     with pytest.raises(Refused, match="come back without its data") as refusal:
         world.run_cli(*SHORT_RUN)
     steps = "\n".join(refusal.value.steps)
     assert "contains topic-0" in steps
+    # No line of the properties file was lost, so the advice must not mention one.
     assert "line" not in f"{refusal.value} {steps}"
 
+    # Once the operator has started the broker, the third run warns and clears the marker.
     world.restart_by_hand(1)
     assert world.run_cli(*SHORT_RUN, "--broker-ids=2").exit_code == 0
     assert "those records are lost" in "".join(world.console.errors)

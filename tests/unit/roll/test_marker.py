@@ -289,6 +289,10 @@ def test_details_are_dropped_before_any_broker(lost_setting, topic_count):
 
 
 def test_broker_that_does_not_fit_is_reported():
+    """Fifteen brokers with very long host names exceed the marker's size limit.
+
+    The first brokers are stored, and the rest are passed to ``on_overflow``.
+    """
     texts = []
     left_out = []
     brokers = [Broker(number, "b" * 200) for number in range(15)]

@@ -142,6 +142,11 @@ def test_early_external_start_fails_the_run_only_if_there_are_tasks(has_task: bo
 
 
 def test_without_tasks_an_early_start_may_run_any_kafka_version() -> None:
+    """Another process starts the broker before the stop command exits.
+
+    The broker runs an older Kafka than the installed one. The run succeeds, because it has no task
+    that was meant to upgrade Kafka.
+    """
     world = SingleRestartWorld(
         BrokerBehaviour(stop=CommandBehaviour(exits_after_s=10.0), responds_after_s=20.0),
         STARTED_EARLY,

@@ -53,6 +53,7 @@ def test_time_of_day_resolves_to_its_next_local_occurrence(now, time_of_day, exp
 
 
 def test_window_given_as_a_duration_uses_the_monotonic_clock() -> None:
+    """A window of 7200 s opens while the wall clock is wrong. It still lasts exactly 7200 s."""
     clock = WorldClock()
     wrong_date = WINDOW_END - timedelta(days=300)
     window = window_until(7200.0, wrong_date, clock.now)
@@ -116,6 +117,11 @@ def test_resume_command_keeps_the_remaining_canaries_and_window(
 
 
 def test_resume_command_keeps_if_newer_only_after_a_lockout():
+    """A run begins at 03:00, and finds at 04:00 that a restarted broker has locked its clients out.
+
+    Brokers that were restarted before 04:00 may need the corrected configuration, so the resume
+    command includes them. It keeps --if-newer to skip those that do not.
+    """
     call = Call("krr", parse(["-t", "main", "--if-newer", "/etc/kafka"]).typed)
     started_at = datetime(2026, 12, 18, 3, 0, tzinfo=timezone.utc)
     pace_after_lockout = Pace(stalled_at=started_at + timedelta(hours=1), watches_clients=True)
@@ -128,7 +134,10 @@ def test_resume_command_keeps_if_newer_only_after_a_lockout():
 
 
 def test_plan_warns_if_the_window_is_too_short() -> None:
-    """The last stop is due after 390 s: three streaks of 110 s and two pauses of 30 s."""
+    """Three brokers each need 110 s of health checks before their stop (12 checks, 10 s apart).
+
+    With two pauses of 30 s, the last stop is due after 390 s, just as the window ends.
+    """
     pace = Pace(canary=0, pause=30, window=window(left_s=390))
     lines, warnings = describe_pace(pace, HEALTH_RULE, nodes=3, batches=3, asks=True)
 
@@ -139,7 +148,10 @@ def test_plan_warns_if_the_window_is_too_short() -> None:
 
 
 def test_plan_does_not_warn_if_the_window_is_just_long_enough() -> None:
-    """The last stop is due after 390 s: three streaks of 110 s and two pauses of 30 s."""
+    """Three brokers each need 110 s of health checks before their stop (12 checks, 10 s apart).
+
+    With two pauses of 30 s, the last stop is due after 390 s, 1 s before the window ends.
+    """
     pace = Pace(canary=0, pause=30, window=window(left_s=391))
     lines, warnings = describe_pace(pace, HEALTH_RULE, nodes=3, batches=3, asks=True)
 

@@ -103,6 +103,11 @@ def test_invalid_node_selection_is_rejected(settings, error, expected_text) -> N
 def test_cluster_without_dedicated_controllers_has_none_to_restart(
     controller, expected_text
 ) -> None:
+    """The operator passes --roles controllers, but the cluster reports only brokers.
+
+    If the id of the active controller is unknown, the cluster is migrating to KRaft, and does not
+    report its controllers yet.
+    """
     with pytest.raises(Refused, match=expected_text):
         choose_nodes(
             BROKERS,
@@ -676,29 +681,16 @@ def test_consecutive_ids_are_printed_and_parsed_as_ranges(text, ids) -> None:
 
 
 def test_long_runs_of_identical_rows_are_collapsed() -> None:
-    # Only row 500 differs. The runs around it keep their first five and last two rows.
+    """Of 1000 rows, only row 500 differs, so 500 identical rows precede it and 499 follow it.
+
+    Each of these runs keeps its first five and last two rows, and the rest become one group.
+    """
     groups = pieces(list(range(1000)), alike=lambda number: number == 500)
 
-    assert [len(group) for group in groups] == [
-        1,
-        1,
-        1,
-        1,
-        1,
-        493,
-        1,
-        1,
-        1,
-        1,
-        1,
-        1,
-        1,
-        1,
-        492,
-        1,
-        1,
-    ]
-    # Rows whose key is None are never collapsed, and neither are short runs.
+    sizes_before = [1] * 5 + [500 - 5 - 2] + [1] * 2
+    sizes_after = [1] * 5 + [499 - 5 - 2] + [1] * 2
+    assert [len(group) for group in groups] == [*sizes_before, 1, *sizes_after]
+    # Rows whose key is None are never collapsed, and neither are runs of up to 15 rows.
     assert len(pieces(list(range(100)), alike=lambda _: None)) == 100
     assert len(pieces(list(range(15)), alike=lambda _: "the same")) == 15
 
@@ -747,6 +739,10 @@ def test_only_the_count_is_reported_if_brokers_register_under_other_names() -> N
 
 
 def test_unlisted_hosts_suggest_another_cluster_unless_a_bootstrap_server_is_set() -> None:
+    """The cluster file lists n1 and n2, but two other hosts are registered.
+
+    With a bootstrap server, that causes no warning, because the file may list a load balancer.
+    """
     hosts = ["10.0.0.1", "10.0.0.2"]
 
     assert "points to another cluster" in plan_warning(TWO_BROKER_CONFIG, registered_hosts=hosts)
@@ -768,6 +764,10 @@ def test_cluster_file_outside_the_requested_directory_is_reported() -> None:
 
 
 def test_missing_brokers_are_not_listed_if_one_shares_a_host_with_a_registered_broker() -> None:
+    """The cluster file lists two brokers on n1 and one on n2, but only one, on n1, is registered.
+
+    The host name does not show which broker on n1 is missing, so the warning gives only the count.
+    """
     config = replace(
         TWO_BROKER_CONFIG,
         bootstrap=(("balancer", 9092),),

@@ -69,7 +69,10 @@ def test_dry_run_passes_only_if_a_run_could_begin() -> None:
 def test_run_is_refused_if_nothing_shows_whether_partitions_are_in_sync(
     state, expected_text
 ) -> None:
-    """Otherwise, the run would wait for a health check that can never pass."""
+    """The request for the partitions' state is denied, or the registry cannot send it (None).
+
+    No health check could ever pass, so the preflight refuses the run.
+    """
     world = CliWorld(THREE_BROKERS)
     world.registry.state = lambda *_args: state
 
@@ -164,8 +167,8 @@ def test_plain_run_needs_no_permission_to_elect_leaders() -> None:
 @pytest.mark.parametrize(
     ("confirms", "expected_text"),
     [
-        (True, "you will be asked to confirm again"),
-        (None, "the run exits with code 4"),
+        pytest.param(True, "you will be asked to confirm again", id="run can prompt"),
+        pytest.param(None, "the run exits with code 4", id="run cannot prompt"),
     ],
 )
 def test_plan_shows_whether_the_run_prompts_or_exits_after_the_canaries(
@@ -263,6 +266,10 @@ def test_differing_kafka_versions_are_listed_with_their_nodes(versions, expected
 
 
 def test_slow_host_is_reported_every_30_s_instead_of_every_5_s():
+    """The check of the only host takes 70 s.
+
+    Progress is normally printed every 5 s, but an unchanged count only after 30 s and 60 s.
+    """
     world = SingleRestartWorld()
     world.registry.lock_problem = lambda: None
     check_host = world.host.preflight

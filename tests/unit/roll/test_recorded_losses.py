@@ -82,6 +82,11 @@ def test_recorded_loss_survives_a_start_with_the_sample_file():
 
 
 def test_recorded_loss_survives_a_replaced_file_that_spells_out_the_default():
+    """An upgrade resets log.cleanup.policy to its default, "delete", and removes another line.
+
+    The new file has a line for the policy, but that line caused the loss. Starting the broker with
+    that file therefore does not clear the record.
+    """
     old_file = OPERATOR_FILE | {"log.cleanup.policy": "compact", "min.insync.replicas": "2"}
     new_file = OPERATOR_FILE | {"log.cleanup.policy": "delete"}
     world = WorldWithRecordedLoss(new_file, old_file)
@@ -98,11 +103,15 @@ def test_recorded_loss_survives_a_replaced_file_that_spells_out_the_default():
 
 
 def test_nothing_else_advises_a_start_while_the_broker_is_down():
-    """The refusal carries the recovery steps, and the run prints no other advice."""
+    """An earlier run left broker 1 stopped because it lost its retention line.
+
+    Later runs are refused with the recovery steps, and print no other advice.
+    """
     world = WorldWithRecordedLoss()
     for arguments in (SHORT_RUN, (*SHORT_RUN, "--broker-ids=1,2,3")):
         error = world.run_expecting_refusal(*arguments)
         assert "is not in the cluster" in str(error)
+        # The two steps that rescue data only apply if the broker has run without the line.
         assert "skip the next two" in error.steps[2]
         assert world.output == ""
 
@@ -126,6 +135,10 @@ def test_recorded_loss_is_cleared_when_the_broker_runs_with_a_line_for_that_sett
 
 
 def test_recorded_loss_is_cleared_under_a_dynamic_override():
+    """An earlier run recorded that broker 1 lost its retention line, which is still missing.
+
+    A cluster-wide dynamic setting now makes retention unlimited (-1), so no data is at risk.
+    """
     world = WorldWithRecordedLoss()
     world.start_broker_1_with(FILE_WITHOUT_RETENTION)
     read_settings = world.registry.running_settings
@@ -149,6 +162,10 @@ def test_recorded_loss_is_cleared_when_the_broker_has_been_removed():
 
 
 def test_unreadable_settings_do_not_clear_the_recorded_loss():
+    """An earlier run recorded that broker 1 lost its retention line, which is now restored.
+
+    The next run cannot read the broker's settings to verify that, so it is refused.
+    """
     world = WorldWithRecordedLoss()
     world.start_broker_1_with(OPERATOR_FILE)
     world.registry.running_settings = raising(RegistryUnavailable("timed out"))
@@ -157,6 +174,10 @@ def test_unreadable_settings_do_not_clear_the_recorded_loss():
 
 
 def test_recorded_loss_is_found_if_the_first_read_of_the_marker_fails():
+    """An earlier run recorded that broker 1 lost its retention line, which is still missing.
+
+    The next run retries its failed read of the marker, finds that record, and is refused.
+    """
     world = WorldWithRecordedLoss()
     world.start_broker_1_with(FILE_WITHOUT_RETENTION)
     read_marker = world.registry.read_marker

@@ -70,13 +70,17 @@ def test_under_replicated_count_during_a_restart_survives_a_step_change(
     assert world.snapshot.under_replicated == 1
 
 
-@pytest.mark.parametrize("broker_ids", [(), (1, 2)])
+@pytest.mark.parametrize("stopping_ids", [(), (1, 2)])
 def test_partitions_are_not_counted_if_no_broker_or_every_broker_is_stopped(
-    world: SingleRestartWorld, broker_ids: tuple[int, ...]
+    world: SingleRestartWorld, stopping_ids: tuple[int, ...]
 ) -> None:
-    """The cluster has only brokers 1 and 2."""
-    mark_stopping(world.roll, broker_ids)
-    count_one_under_replicated(world, during_request=lambda: pytest.fail("the cluster was asked"))
+    """Neither or both of the cluster's two brokers are stopped, so no request may be sent."""
+    mark_stopping(world.roll, stopping_ids)
+
+    def fail_test() -> None:
+        pytest.fail("the cluster was asked")
+
+    count_one_under_replicated(world, during_request=fail_test)
 
 
 @pytest.mark.parametrize(
@@ -91,6 +95,10 @@ def test_partitions_are_not_counted_if_no_broker_or_every_broker_is_stopped(
 def test_late_under_replicated_count_is_dropped(
     world: SingleRestartWorld, during_request: Callable[[Roll], object]
 ) -> None:
+    """The run requests a partition count during a stop, and moves on before the response arrives.
+
+    The response shows one under-replicated partition, but is stale by then and is not displayed.
+    """
     mark_stopping(world.roll, broker_ids=[1])
     count_one_under_replicated(world, during_request=lambda: during_request(world.roll))
     assert not world.snapshot.under_replicated
@@ -140,14 +148,15 @@ def test_last_message_names_its_broker_only_in_a_batch_and_a_warning_clears_it(
 
 
 @pytest.mark.parametrize(
-    ("broker_ids", "code", "expected_problem"),
+    ("stopping_ids", "code", "expected_problem"),
     [((1,), "stop-failed", "it hangs"), ((1,), COMMAND_WARNED, ""), ((), "stop-failed", "")],
 )
 def test_warning_is_recorded_for_a_stopped_broker_unless_it_is_command_output(
-    world: SingleRestartWorld, broker_ids: tuple[int, ...], code: str, expected_problem: str
+    world: SingleRestartWorld, stopping_ids: tuple[int, ...], code: str, expected_problem: str
 ) -> None:
+    """A warning about broker 1 is issued, either during its stop or while no broker is stopped."""
     roll = world.roll
-    mark_stopping(roll, broker_ids)
+    mark_stopping(roll, stopping_ids)
     RollEvents(roll, roll.brokers[1]).warn("it hangs", code=code)
 
     assert roll.record(roll.brokers[1]).problem == expected_problem

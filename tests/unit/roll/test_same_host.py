@@ -220,9 +220,12 @@ def test_process_that_was_not_there_before_the_stop_is_not_waited_for() -> None:
 
 @pytest.mark.parametrize("stop_other_node", [neighbour_stops, foreign_node_stops])
 def test_unsent_stop_command_is_not_blamed_for_other_shutdowns(stop_other_node) -> None:
-    """The other node shuts down while a blocked write of the report delays the stop command."""
+    """Another node on the host shuts down while a blocked report write delays the stop command.
+
+    That command then fails to reach the host, so it cannot have caused the shutdown.
+    """
     world = SharedHostWorld(faults=(Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=7.0),))
-    world.machine.refused_stops = 1
+    world.machine.refused_stops = 1  # The first stop command fails to reach the host.
     world.clock.call_later(6.0, lambda: stop_other_node(world))
 
     world.run()
@@ -236,6 +239,11 @@ def test_unsent_stop_command_is_not_blamed_for_other_shutdowns(stop_other_node) 
 def test_wrongly_stopped_node_of_another_cluster_is_reported_down_unless_back(
     is_back: bool,
 ) -> None:
+    """The stop command stops a node of another cluster instead of the broker.
+
+    If that node is back 30 s into the run, the run only aborts (exit code 4). Otherwise, it reports
+    the node as DOWN (exit code 5).
+    """
     world = SingleRestartWorld(
         BrokerBehaviour(stop=CommandBehaviour(stops_nodes=FOREIGN_NODE, exits_after_s=3.0))
     )

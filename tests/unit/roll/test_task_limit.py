@@ -29,6 +29,10 @@ def test_task_within_the_limit_completes_and_its_error_propagates() -> None:
 def test_timeout_kills_the_process_tree_of_a_task(
     tmp_path: Path, popen_options: dict[str, object]
 ) -> None:
+    """A task times out while it runs a shell with a child process, both of which ignore SIGTERM.
+
+    Both must be killed, so that no process is left with ``tmp_path`` as its working directory.
+    """
     script = "trap '' TERM; sleep 60 & wait; wait; sleep 60"
 
     def task() -> None:
@@ -47,6 +51,10 @@ def test_timeout_kills_the_process_tree_of_a_task(
 
 
 def test_timeout_does_not_kill_a_process_with_a_reused_pid() -> None:
+    """A task's process has exited, and an unrelated process has its pid when the task times out.
+
+    The unrelated process is `cat`, which exits with code 0 when the `with` block closes its input.
+    """
     wake_up = threading.Event()
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as unrelated_process:
         exited_process = subprocess.Popen(["true"])
@@ -85,7 +93,7 @@ def test_timeout_aborts_a_task_that_catches_every_exception() -> None:
         run_in_time(task, limit=0.2)
 
     iterations_at_abort = iterations
-    time.sleep(0.1)
+    time.sleep(0.1)  # If the task were still running, it would count further in this time.
     assert iterations == iterations_at_abort
 
 
@@ -101,5 +109,5 @@ def test_blocked_task_is_reported_as_still_running_and_aborts_when_it_wakes() ->
         run_in_time(task, limit=0.1, end=0.1)
 
     wake_up.set()
-    time.sleep(0.1)
+    time.sleep(0.1)  # If the task were not aborted, it would complete in this time.
     assert completions == []

@@ -63,6 +63,10 @@ def test_healthy_time_is_that_of_the_first_check_of_the_streak() -> None:
 
 
 def test_nodes_are_still_shown_if_a_broker_is_fenced_between_two_checks() -> None:
+    """The restarted broker is fenced for 5 s, between two health checks that are 10 s apart.
+
+    Each progress update that reports this must still include the snapshot of the nodes.
+    """
     brief_fencing = Fault(FaultKind.FENCED, after_stop=1, delay_s=18.0, duration_s=5.0)
     world = SingleRestartWorld(
         HEALTHY_BROKER,

@@ -168,6 +168,10 @@ def test_start_during_an_upgrade_is_rejected_if_files_changed_afterwards(
 
 
 def test_later_task_is_skipped_if_a_reboot_started_the_broker() -> None:
+    """The first task reboots the host, and the broker's unit starts the broker at boot.
+
+    The second task needs a stopped broker, so it is skipped and the run aborts.
+    """
     world = SingleRestartWorld(BrokerBehaviour(restarts_on_crash=True))
     completed_tasks = list[int]()
 
@@ -184,7 +188,8 @@ def test_later_task_is_skipped_if_a_reboot_started_the_broker() -> None:
 
 
 def test_host_command_is_skipped_if_the_broker_is_running_again() -> None:
-    world = world_with_upgrade(UPGRADE_FAILED)
+    """The broker is started during the first task, so the upgrade that follows is skipped."""
+    world = world_with_upgrade(UPGRADE_FAILED)  # If it ran, the error would be different.
     world.post_stop.insert(0, Task(partial(start_externally, world)))
     assert "the broker is running again, so this was skipped" in world.run_expecting(exit_code=4)
 
@@ -195,7 +200,8 @@ def test_first_task_runs_even_if_the_broker_is_running_again() -> None:
     The run accepts that start, because the upgrade changes none of the broker's files afterwards.
     """
     world = world_with_upgrade(UPGRADE_SUCCEEDED)
-    world.clock.call_later(7.5, world.server.launch)
+    just_after_shutdown_s = 7.5  # measured from the start of the run
+    world.clock.call_later(just_after_shutdown_s, world.server.launch)
 
     world.run_expecting(exit_code=0)
 
@@ -308,11 +314,16 @@ def test_upgrade_whose_connection_breaks_is_waited_for(
 def test_wait_for_an_upgrade_ends_early_if_its_host_stays_unreachable(
     monkeypatch, disconnecting_host
 ) -> None:
+    """The connection breaks during an upgrade, and every later query of the host fails.
+
+    The tool gives up once it treats the host as lost (0.05 s here), long before the time limit.
+    """
     failing_query = raising(SshError("no route to host"))
     monkeypatch.setattr(disconnecting_host._control, "_still_runs", failing_query)
 
+    over_ten_days_s = 9e5
     with pytest.raises(SshError, match="the connection broke; .*still running"):
-        disconnecting_host.run_while_stopped(WHILE_STOPPED, limit=9e5)
+        disconnecting_host.run_while_stopped(WHILE_STOPPED, limit=over_ten_days_s)
 
 
 @pytest.mark.parametrize(
@@ -352,12 +363,13 @@ def test_reboot_is_over_when_the_host_has_another_boot_id(
 
 
 def test_boot_is_seen_while_the_connection_of_the_reboot_command_still_hangs() -> None:
+    """The reboot command hangs for 600 s, but queries show a new boot id after 20 s."""
     clock = WorldClock()
     booted_at = clock.now() + 20.0
 
     class HangingShell(FakeShell):
         def run(self, command: str, limit: float, **options: Any) -> CommandResult:
-            if not options.get("is_query"):
+            if not options.get("is_query"):  # the reboot command
                 clock.sleep(600.0)
             boot = "old" if clock.now() < booted_at else "new"
             return CommandResult(command, status=0, answer=f"boot {boot}\nend", seconds=0.0)
@@ -488,6 +500,10 @@ def warning_and_start_lines(world: SingleRestartWorld) -> list[str]:
 
 
 def test_too_old_kafka_is_reported_before_the_start() -> None:
+    """A task installs Kafka 4.1.1 after the upgrade to 4.4.0 was finalised, so every start fails.
+
+    The advice to reinstall 4.4.0 is printed before the first start attempt.
+    """
     world = world_with_upgrade(
         UPGRADE_SUCCEEDED, behaviour=BrokerBehaviour(start_attempts=(NO_EFFECT,) * 9)
     )
@@ -498,9 +514,9 @@ def test_too_old_kafka_is_reported_before_the_start() -> None:
     assert world.roll.progress.records[0].complete is False
     assert world.ending.code == "kafka-too-old"
 
-    first_line, second_line, *_ = warning_and_start_lines(world)
-    assert "Reinstall Kafka 4.4.0" in first_line
-    assert "Reinstall Kafka 4.4.0" not in second_line
+    warning_line, start_line, *_ = warning_and_start_lines(world)
+    assert "Reinstall Kafka 4.4.0" in warning_line
+    assert "Reinstall Kafka 4.4.0" not in start_line
 
 
 @pytest.mark.parametrize(
