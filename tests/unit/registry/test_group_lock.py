@@ -114,10 +114,13 @@ def test_second_run_sees_the_lock_holder_until_the_release(cluster: LockCluster)
     cluster.groups.down.update(cluster.groups.addresses)
     started_at = cluster.clock.now()
     other_lock.release()
-    assert cluster.clock.now() - started_at < 15 * SPEED
+    real_time_allowance_s = 15  # generous, for a busy test machine
+    assert cluster.clock.now() - started_at < real_time_allowance_s * SPEED
 
 
 def test_run_that_joins_during_acquisition_does_not_get_the_lock(cluster: LockCluster) -> None:
+    """Bob joins the lock's group just as ann, already a member, announces that she holds the lock.
+    Ann keeps the lock, and bob is refused."""
     first_lock = cluster.lock("ann", since="2026-12-31")
     # The second run started earlier, so it would win if neither run held the lock yet.
     second_lock = cluster.lock("bob", since="2026-01-01")
@@ -125,6 +128,7 @@ def test_run_that_joins_during_acquisition_does_not_get_the_lock(cluster: LockCl
 
     def join_late() -> None:
         try:
+            # Join directly, because `take` would see ann and give up before joining.
             second_lock._retry(second_lock._enter)
         except LockHeld as error:
             lock_errors.append(error)
@@ -179,29 +183,37 @@ def test_a_holder_survives_the_move_of_its_coordinator(cluster: LockCluster) -> 
 
 
 def test_lock_check_without_a_coordinator_times_out(cluster: LockCluster) -> None:
+    """A run holds the lock, and then the group's coordinator becomes unavailable. The lock check
+    retries for 20 s and then raises, because only the coordinator can confirm the lock."""
+    retry_period_s = 20
     lock = cluster.acquire("ann")
-    # No broker is the coordinator. The lock check waits 20 s for one to appear.
+
+    # First, the known coordinator gives up its role, and lookups find no successor.
     cluster.groups.has_coordinator = False
     cluster.groups.move_coordinator()
-    stop_heartbeats(lock)
+    stop_heartbeats(lock)  # so that only the lock check sends requests
     started_at = cluster.clock.now()
     with pytest.raises(RegistryUnavailable, match=": COORDINATOR_NOT_AVAILABLE") as raised:
         lock.ensure_held()
+    # The advice is about __consumer_offsets, without which there is no coordinator.
     assert "create it with fewer replicas" in raised.value.advice
-    assert 20 <= cluster.clock.now() - started_at < 30
+    tolerance_s = 10
+    assert retry_period_s <= cluster.clock.now() - started_at < retry_period_s + tolerance_s
 
-    # There is a coordinator, but it never responds.
+    # Next, lookups find a coordinator, but it never responds.
     cluster.groups.has_coordinator = True
     cluster.groups.frozen.add(cluster.groups.coordinator)
     started_at = cluster.clock.now()
     with pytest.raises(RegistryUnavailable):
         lock.ensure_held()
-    # Each coordinator lookup can wait for the frozen broker in `first_response`. The limit allows 3
-    # s of real time for those lookups.
-    assert cluster.clock.now() - started_at < 25 + 3 * SPEED
+    last_attempt_s = 5  # enough for a request that starts late and times out after 3 s
+    busy_machine_s = 3 * SPEED  # 3 s of real time, as the fake clock runs SPEED times faster
+    assert cluster.clock.now() - started_at < retry_period_s + last_attempt_s + busy_machine_s
 
 
 def test_lock_is_not_confirmed_by_heartbeats_if_sync_group_failed(cluster: LockCluster) -> None:
+    """The holder rejoins the group, but SyncGroup times out. That response says who keeps the lock,
+    so the lock check must fail even though the coordinator accepts heartbeats."""
     lock = cluster.acquire("ann")
     stop_heartbeats(lock)
     before_each_request(cluster, "SyncGroup", raise_timeout)
@@ -215,7 +227,7 @@ def test_lock_is_not_confirmed_by_heartbeats_if_sync_group_failed(cluster: LockC
     # The coordinator accepts the heartbeat, although the rebalance has not completed.
     assert response.error_code == 0
 
-    cluster.clock.speed_up()
+    cluster.clock.speed_up()  # shortens the wait for the timeout
     with pytest.raises((RegistryUnavailable, EndedEarly)):
         lock.ensure_held()
 
@@ -237,6 +249,7 @@ def test_holder_reacquires_the_lock_after_its_session_expired(cluster: LockClust
     was_reacquired = lock.ensure_held()
 
     assert was_reacquired is True
+    # A second check finds no further loss since the lock was reacquired.
     assert was_held_continuously(lock)
 
 
@@ -269,7 +282,8 @@ def test_lock_is_acquired_if_the_coordinator_moves_during_the_join(cluster: Lock
     groups = cluster.groups
 
     def move_coordinator(join_number: int) -> None:
-        # At both of these requests, the run has just received a member id.
+        # Request 1 gets a member id, and request 2 joins with it. After the move, request 3 is
+        # rejected for its unknown id, so requests 4 and 5 repeat the first two.
         if join_number in (2, 5):
             groups.move_coordinator()
 
@@ -282,6 +296,8 @@ def test_lock_is_acquired_if_the_coordinator_moves_during_the_join(cluster: Lock
 
 
 def test_group_leader_rejoins_after_an_empty_member_list(cluster: LockCluster) -> None:
+    """The run joins as the group's leader, but the response lists no members. The leader needs that
+    list to choose the lock holder, so the run joins again and then gets the lock."""
     original_handler = cluster.groups.answer_JoinGroup
     join_numbers = count(1)
 
@@ -327,6 +343,8 @@ def test_lost_join_response_leaves_no_duplicate_member(cluster: LockCluster) -> 
 
 
 def test_hung_heartbeat_delays_the_lock_check_only_briefly(cluster: LockCluster) -> None:
+    """The coordinator hangs during a heartbeat, and another broker takes over. The lock check waits
+    for that heartbeat to time out, and then succeeds at the new coordinator."""
     lock = cluster.acquire("ann")
     cluster.groups.frozen.add(cluster.groups.coordinator)
     # Wait until a heartbeat is stuck at the frozen coordinator.
@@ -335,10 +353,9 @@ def test_hung_heartbeat_delays_the_lock_check_only_briefly(cluster: LockCluster)
     started_at = cluster.clock.now()
     assert was_held_continuously(lock)
 
-    # The stuck heartbeat and the lock check each time out after 3 s. Coordinator lookups also
-    # spend some real time on the frozen broker, and the clock multiplies real time by SPEED.
-    lookup_allowance_s = 0.6 * 2 * SPEED
-    assert cluster.clock.now() - started_at < 8 + lookup_allowance_s
+    requests_s = 8  # two requests may time out after 3 s each, which leaves 2 s for retries
+    tolerance_s = 1.2 * SPEED  # 1.2 s of real time, as the fake clock runs SPEED times faster
+    assert cluster.clock.now() - started_at < requests_s + tolerance_s
 
 
 @pytest.mark.parametrize(
@@ -371,6 +388,8 @@ def test_unknown_group_member_blocks_the_lock(cluster: LockCluster, metadata: by
 
 
 def test_lock_is_treated_as_held_if_the_group_rebalances_until_the_timeout() -> None:
+    """Another member keeps the group rebalancing for 1000 s, during which Kafka hides the members'
+    metadata. Bob stops waiting at his timeout, and assumes that the lock is held."""
     cluster = SimulatedTimeCluster()
     started_at = cluster.clock.now()
     slow_member = Member(
@@ -481,6 +500,8 @@ def test_recovery_marker_outlives_its_run_and_its_coordinator(cluster: LockClust
 
 
 def test_recovery_marker_write_times_out_and_keeps_the_lock(cluster: LockCluster) -> None:
+    """All brokers hang while the run writes its recovery marker. The write gives up well before the
+    session expires, so the run still holds the lock when the brokers recover."""
     lock = cluster.acquire("ann")
     cluster.groups.frozen.update(cluster.groups.addresses)
     started_at = cluster.clock.now()
@@ -488,6 +509,7 @@ def test_recovery_marker_write_times_out_and_keeps_the_lock(cluster: LockCluster
         lock.write_marker("2 is down")
 
     elapsed_s = cluster.clock.now() - started_at
+    # The limit is loose, because the write may wait for a heartbeat and then for its own request.
     # Adding SPEED allows one second of real time for a busy test machine.
     assert elapsed_s < 3 * MARKER_TIMEOUT_S + SPEED
 
@@ -511,11 +533,13 @@ def test_lock_is_acquired_despite_the_initial_rebalance_delay(cluster: LockClust
 def test_join_is_retried_for_five_minutes_only_during_a_rebalance(
     state: str, expected_wait_s: float
 ) -> None:
-    """Outside a rebalance, the usual 20 s timeout for the coordinator applies."""
+    """Every JoinGroup request times out, while the group stays in `state`. A rebalance may be slow,
+    so the run retries for 300 s. Otherwise, it gives up after the usual 20 s."""
     cluster = SimulatedTimeCluster()
 
     def time_out_join(join_number: int) -> None:
-        cluster.groups._group = Group(state, not_before=1e9)
+        far_future = 1e9  # keeps a rebalance from completing
+        cluster.groups._group = Group(state, not_before=far_future)
         raise_timeout(join_number)
 
     before_each_request(cluster, "JoinGroup", time_out_join)

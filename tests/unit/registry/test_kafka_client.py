@@ -325,6 +325,8 @@ def test_reassignments_list_adding_and_removing_replicas(node: FakeKafka) -> Non
 
 
 def test_leader_election_covers_only_the_given_partitions(node: FakeKafka) -> None:
+    """There is one partition more than fits in a request, so two requests are sent.
+    ELECTION_NOT_NEEDED is not treated as a failure."""
     partitions = [
         Partition("t", number, replicas=(2, 1), isr=(1, 2), leader=1)
         for number in range(ELECTIONS_AT_ONCE + 1)
@@ -336,7 +338,7 @@ def test_leader_election_covers_only_the_given_partitions(node: FakeKafka) -> No
 
     # A missing ACL can be reported for the whole request, or for a single partition.
     for error_location, requested_partitions in (
-        ("ElectLeaders", partitions[:0]),
+        ("ElectLeaders", []),
         ("ElectLeadersPartition", partitions[:1]),
     ):
         node.state.errors = {error_location: "CLUSTER_AUTHORIZATION_FAILED"}
@@ -505,10 +507,11 @@ def test_scram_with_a_delegation_token_sends_and_signs_the_tokenauth_extension()
     client_first = scram.auth_bytes()
     assert re.fullmatch(rb"n,,n=id,r=\w+,tokenauth=true", client_first)
 
+    # Play the server: extend the client's nonce (r=), and send "salt" in base64 (s=).
     nonce = client_first.split(b",")[3] + b"x"
     server_first = nonce + b",s=c2FsdA==,i=4096"
     # 4096 is the lowest iteration count that Kafka allows.
-    check_proof(scram, server_first)
+    check_proof(scram, server_first)  # passes the server's message to the client
     client_final, _, proof = scram.auth_bytes().rpartition(b",p=")
 
     # Compute the expected client proof as RFC 5802 defines it.
@@ -697,6 +700,8 @@ def test_an_expired_server_certificate_has_its_own_advice(
 def test_non_kafka_server_fails_in_time(
     behaviour: str, payload: bytes, expected_message: str
 ) -> None:
+    """The server responds badly to the first request, ApiVersions. The packed fields are the size,
+    the correlation id (1 is correct), the error code and the number of APIs, in that order."""
     with FakeKafka(FakeState(behaviour=behaviour, payload=payload)) as node:
         started_at = time.monotonic()
         with pytest.raises(KafkaUnavailable, match=expected_message) as raised:
@@ -746,8 +751,9 @@ def test_all_steps_of_a_request_share_one_deadline(node: FakeKafka) -> None:
     # With SASL, the call takes four requests of 0.04 s each. Together, they exceed the timeout.
     node.state.users = {"alice": "secret"}
     node.state.delay_s = 0.04
+    timeout_s = TINY_TIMEOUT_S - 1e-5  # just under 0.1 s, which the message must round
     with pytest.raises(KafkaUnavailable, match="within 0.1 s"):
-        make_sasl_client().cluster(node.address, timeout=TINY_TIMEOUT_S - 1e-5)
+        make_sasl_client().cluster(node.address, timeout=timeout_s)
 
 
 def test_connect_that_uses_up_the_deadline_is_a_timeout(node: FakeKafka) -> None:
@@ -828,6 +834,7 @@ def test_response_from_before_a_system_suspend_is_discarded(node: FakeKafka) -> 
     with client.open(node.address, TIMEOUT_S):
         now += TIMEOUT_S + 2
 
+    # The clock jumps by an hour while the connection is in use, as after a suspend.
     with (
         pytest.raises(KafkaUnavailable, match="is 3600 s old"),
         client.open(node.address, TIMEOUT_S),
@@ -846,7 +853,7 @@ def test_requests_leak_no_file_descriptors_and_log_nothing(
             make_client().cluster(node.address, TIMEOUT_S)
             with pytest.raises(KafkaUnavailable):
                 make_client().cluster(silent_node.address, timeout=0.1)
-        time.sleep(0.1)
+        time.sleep(0.1)  # lets the fake nodes close their ends of the connections
         # A leak would add at least five descriptors. The fake nodes may still hold a few of their
         # own.
         assert len(list(descriptors.iterdir())) <= count_before + 3

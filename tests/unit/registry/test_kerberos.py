@@ -70,8 +70,8 @@ def credentials_file_used(directory: Path, options: str) -> str:
 def test_keytab_is_used_if_the_ticket_cache_is_unusable(
     tmp_path: Path, options: str, expected_file: str
 ) -> None:
-    """The fake gssapi library rejects files named "missing" or "expired". KEYTAB_OPTIONS sets a
-    principal and valid.keytab."""
+    """The ticket cache is tried before the keytab, unless useKeyTab=true. The fake gssapi library
+    rejects files named "missing" or "expired". KEYTAB_OPTIONS sets a principal and valid.keytab."""
     assert credentials_file_used(tmp_path, options) == expected_file
 
 

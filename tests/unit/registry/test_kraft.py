@@ -116,19 +116,20 @@ def test_fenced_broker_is_not_a_member_and_gets_a_warning(
 ) -> None:
     assert connect_registry(kafka).warnings() == []
 
-    # Observers are not fenced brokers. Node 104 is a controller without a vote. Voter 102 also
-    # observes because it has a new disk, which the quorum rules report instead.
+    # Nodes 102 and 104 start to observe the quorum. Node 104 is neither a broker nor a voter, so it
+    # gets a warning of its own. Node 102 is a voter with a new disk, and gets none here.
     extra_observers = (
         FakeReplica(102, log_end=LOG_END, caught_up_ms=NOW_MS),
         FakeReplica(104, log_end=LOG_END, caught_up_ms=NOW_MS),
     )
-    kafka.set_state(observers=(*kafka.state.observers, *extra_observers))
+    original_observers = kafka.state.observers
+    kafka.set_state(observers=(*original_observers, *extra_observers))
     assert "node 104: a quorum observer" in only_warning_text(
         connect_registry(kafka), code="node-observes"
     )
 
     # The extra observers leave, and broker 2 is fenced. Node 9 does not exist.
-    kafka.set_state(observers=kafka.state.observers[:3], fenced=frozenset({2}))
+    kafka.set_state(observers=original_observers, fenced=frozenset({2}))
     registry = connect_registry(kafka)
     assert 2 not in registry.brokers()
     assert presence_of(registry, 1, 2, 9) == [PRESENT, ABSENT, ABSENT]
@@ -295,7 +296,8 @@ def test_controller_membership_comes_only_from_the_quorum(kafka: FakeCluster) ->
 def test_voter_with_a_closed_port_cannot_elect_a_leader(
     kafka: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Such a voter looks caught up, because it still fetches from the current leader."""
+    """Voter 102 closes its port, but still fetches from the leader. It therefore looks caught up,
+    although no other voter could request its vote."""
 
     def can_elect() -> list[bool]:
         quorum = registry.quorum()
@@ -311,7 +313,8 @@ def test_voter_with_a_closed_port_cannot_elect_a_leader(
     assert can_elect() == [True, False, True]
 
     # The closed port is ignored if the tool runs on the voter's own host, where the voter's name
-    # may resolve to a different address.
+    # may resolve to a different address. The host is compared as a name, with or without a domain,
+    # so "127" is treated as the short form of "127.0.0.102".
     for local_hostname, runs_on_voter_102 in (
         ("127.0.0.102", True),
         ("127.0.0.102.com", True),
@@ -387,7 +390,7 @@ def test_check_waits_briefly_for_a_second_source_but_not_a_third(kafka: FakeClus
 
     # Broker 2 also falls behind, and catches up after 0.3 s.
     kafka.set_quorum_position(2, log_end=LOG_END - 1)
-    registry.clock.call_later(0.3, lambda: kafka.set_quorum_position(2))
+    registry.clock.call_later(0.3, lambda: kafka.set_quorum_position(2, log_end=LOG_END))
     assert registry.state().sources == (1, 2)
 
 
@@ -412,11 +415,14 @@ def test_state_is_unknown_without_quorum_log_end_offsets(kafka: FakeCluster) -> 
 def test_observed_broker_is_queried_last_and_a_lagging_one_never(
     kafka: FakeCluster,
 ) -> None:
+    """`observe` checks whether a broker is a cluster member. That broker may be restarting, so the
+    requests go to the others among brokers 1 to 3."""
     registry = connect_registry(kafka)
     registry.observe([1])
     registry.observe([2])
-    # Each observation queries the two other brokers.
+    # Brokers 2 and 3 report on broker 1, and then brokers 1 and 3 report on broker 2.
     assert kafka.recipients_of("DescribeCluster") == [2, 3, 1, 3]
+    # Only the first broker of each pair gets the quorum request.
     assert kafka.recipients_of("DescribeQuorum") == [2, 1]
 
     # Broker 2 falls behind the quorum leader, which leaves only broker 3 to report on broker 1.
@@ -499,6 +505,7 @@ def test_state_is_unknown_if_the_quorum_leader_changes_during_a_check(
 
 def test_restarted_brokers_are_queried_only_for_coordinator_loading(kafka: FakeCluster) -> None:
     registry = connect_registry(kafka)
+    # Broker 1 was restarted and is still loading its groups, which ListGroups reveals.
     kafka.set_state(1, errors={"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS"})
     state = registry.state(restarted=[1])
     assert state.sources == (2, 3)
@@ -513,7 +520,7 @@ def test_restarted_brokers_are_queried_only_for_coordinator_loading(kafka: FakeC
     state = registry.state(restarted=[2])
     assert state.unknown or state.loading == (2,)
 
-    # An internal error makes the state unknown instead of raising.
+    # Replacing a method with None simulates a bug. The TypeError makes the state unknown.
     registry.client.quorum = None  # type: ignore[method-assign, assignment]
     assert presence_of(registry, 1) == [UNKNOWN]
     assert "must be callable" in registry.state().unknown
@@ -583,13 +590,14 @@ def test_reassignment_that_ends_during_a_check_is_not_under_replication(kafka: F
 
 
 def test_just_finished_reassignment_still_applies_to_the_placement(kafka: FakeCluster) -> None:
-    """The brokers' metadata still lists the replica that was removed."""
+    """A reassignment finishes after a health check has seen it. The brokers' metadata still lists
+    the old replica, so the placement must still mark that replica as being removed."""
     partition = FakePartition(replicas=(1, 2, 3), isr=(1, 2, 3), leader=1)
     # The reassignment adds broker 3 and removes broker 2.
     kafka.set_state(topics={"orders": (partition,)}, reassignments={"orders": {0: ([3], [2])}})
     registry = connect_registry(kafka)
-    registry.state()
-    kafka.set_state(reassignments={})
+    registry.state()  # the health check
+    kafka.set_state(reassignments={})  # the reassignment finishes
     (topic,) = [
         topic for topic in registry.placement(stopping=[1, 3]).topics if topic.name == "orders"
     ]
@@ -686,7 +694,8 @@ def test_before_kafka_4_voters_of_unknown_role_are_watched_but_not_restarted(
     # Kafka 4 lists fenced brokers, so the extra voters must be dedicated controllers.
     assert connect_registry(combined_cluster).warnings() == []
 
-    combined_cluster.keep_in_zookeeper_mode()  # Kafka 3.9, with all brokers in KRaft mode
+    # Without ids, this simulates Kafka 3.9 with every broker in KRaft mode.
+    combined_cluster.keep_in_zookeeper_mode()
     registry = connect_registry(combined_cluster)
     nodes = registry.brokers()
     roles = [nodes[node_id].role for node_id in (1, 2, 3, 101, 102)]
@@ -721,17 +730,23 @@ def connect_during_migration(kafka: FakeCluster, on_zookeeper: Sequence[int]) ->
     return connect_registry(kafka)
 
 
+def report_a_constant_controller_id(kafka: FakeCluster) -> None:
+    """Respond as under ZooKeeper. Under KRaft, each response has a random controller id."""
+    kafka.set_state(next_controller_ids=[])
+
+
 def test_membership_comes_from_brokers_until_one_is_in_kraft_mode(
     kafka: FakeCluster,
 ) -> None:
-    """Brokers in ZooKeeper mode cannot describe the quorum, so the controllers are invisible. The
-    cluster's 60 partitions are read from the first two brokers."""
+    """KRaft controllers manage the cluster, but all brokers are still in ZooKeeper mode and cannot
+    describe the quorum. The tool sees only the brokers, and warns about that."""
     registry = connect_during_migration(kafka, on_zookeeper=(1, 2, 3))
     assert list(registry.brokers()) == [1, 2, 3]
     assert presence_of(registry, 1, 2, 3) == [PRESENT] * 3
     assert registry.quorum() is None
     assert registry.controller() == UNKNOWN_CONTROLLER
 
+    # A health check still works. It reads the fake's 60 partitions from two brokers.
     state = registry.state()
     assert state.sources == (1, 2)
     assert state.partitions == 60
@@ -746,15 +761,18 @@ def test_membership_comes_from_brokers_until_one_is_in_kraft_mode(
     kafka.remove_brokers(1)
     assert registry.observe([1])[1].description == "not a member of the cluster"
 
-    # The controller id stops changing, so the migration was abandoned. The group lock then no
-    # longer keeps out runs that use ZooKeeper.
-    kafka.set_state(next_controller_ids=[])
+    # The migration is rolled back, and ZooKeeper manages the cluster again. The check must fail,
+    # because a second run with --zookeeper would now ignore this run's lock.
+    report_a_constant_controller_id(kafka)
     assert "connect with --zookeeper" in registry.state().unknown
 
+
+def test_single_broker_in_zookeeper_mode_gets_a_warning_instead_of_a_refusal() -> None:
+    """The only broker always reports the same controller id, with or without a migration. The tool
+    cannot tell whether KRaft manages the cluster, so it connects and suggests --zookeeper."""
     with FakeCluster(count=1) as single_broker_cluster:
         single_broker_cluster.keep_in_zookeeper_mode(1)
-        # A single broker always reports itself as the controller, with or without a migration.
-        single_broker_cluster.set_state(next_controller_ids=[])
+        report_a_constant_controller_id(single_broker_cluster)
         warning = only_warning_text(
             connect_registry(single_broker_cluster), code="migration-in-progress"
         )
@@ -765,7 +783,10 @@ def test_membership_comes_from_brokers_until_one_is_in_kraft_mode(
 def test_unresponsive_broker_is_not_assumed_to_be_in_zookeeper_mode(
     kafka: FakeCluster,
 ) -> None:
+    """The tool pings each broker to learn its mode. If the ping of the only KRaft broker fails, its
+    mode is unknown, and the tool must still try to read the quorum from it."""
     kafka.keep_in_zookeeper_mode(1, 2)  # only broker 3 is in KRaft mode
+    # First, all pings succeed.
     warning = only_warning_text(connect_registry(kafka), code="migration-in-progress")
     assert warning.endswith("still in ZooKeeper mode: broker 1 (127.0.0.1), 2 (127.0.0.2)")
     assert set(kafka.recipients_of("DescribeQuorum")) == {3}
@@ -773,6 +794,7 @@ def test_unresponsive_broker_is_not_assumed_to_be_in_zookeeper_mode(
     def ping_fails_for_broker_3(address: Address, timeout: float) -> ListenerStatus:
         return ListenerStatus(serves=address != kafka.nodes[3].address, is_kraft=False)
 
+    # A new run starts, and its ping of broker 3 fails.
     registry = make_registry(kafka)
     registry.client.ping = ping_fails_for_broker_3  # type: ignore[method-assign]
     registry.connect()
@@ -914,6 +936,7 @@ def test_brokers_stay_members_throughout_a_rollback_to_zookeeper(
     registry = connect_during_migration(kafka, on_zookeeper=())
     assert registry.warnings() == []
 
+    # All brokers begin in KRaft mode, and return to ZooKeeper mode one at a time.
     for rolled_back_ids in ([1], [1, 2], [1, 2, 3]):
         kafka.keep_in_zookeeper_mode(*rolled_back_ids)
         assert presence_of(registry, rolled_back_ids[-1]) == [PRESENT]
@@ -922,8 +945,9 @@ def test_brokers_stay_members_throughout_a_rollback_to_zookeeper(
 
     kafka.nodes[102].stop()
     # Without the quorum state, a controller is present unless it refuses connections.
-    kafka.set_state(103, behaviour="close")
-    assert presence_of(registry, 1, 2, 3, 101, 102, 103) == [*[PRESENT] * 4, ABSENT, PRESENT]
+    kafka.set_state(103, behaviour="close")  # accepts a connection, and then closes it
+    expected = {1: PRESENT, 2: PRESENT, 3: PRESENT, 101: PRESENT, 102: ABSENT, 103: PRESENT}
+    assert presence_of(registry, *expected) == list(expected.values())
 
 
 # Partition placement

@@ -82,7 +82,8 @@ def test_the_number_of_requests_does_not_grow_with_the_partitions(cluster: FakeC
 
 @pytest.mark.parametrize("version", [UNSUPPORTED, 1, 4])
 def test_without_log_sizes_the_lag_is_in_records_only(cluster: FakeCluster, version: int) -> None:
-    """The leader's log ends at offset 100, broker 2's at 90, and broker 3's at 40."""
+    """DescribeLogDirs, which reports log sizes, is either unsupported or denied. The lag then comes
+    from the end offsets alone: 100 on the leader, 90 on broker 2, and 40 on broker 3."""
     errors = {"DescribeLogDirs": "CLUSTER_AUTHORIZATION_FAILED"}
     cluster.set_state(errors=errors, versions={"DescribeLogDirs": version})
     assert measure_follower_lag(cluster, LAGGING_PARTITION) == {

@@ -31,7 +31,7 @@ def test_migration_gets_a_warning_and_a_migrated_broker_is_not_down(
     harness.registry.brokers()
     assert [warning.code for warning in harness.registry.warnings()] == ["migration-in-progress"]
 
-    harness.kafka.keep_in_zookeeper_mode(3)
+    harness.kafka.keep_in_zookeeper_mode(3)  # brokers 1 and 2 now respond in KRaft mode
     del harness.ensemble.nodes["/brokers/ids/1"]
     assert harness.registry.observe([1])[1].is_present
 
@@ -56,6 +56,7 @@ def test_group_lock_is_also_taken_during_a_migration(
 ) -> None:
     """The /migration znode marks a migration. `speaks_kafka` says whether the tool can connect to
     the brokers, which it must do to join the lock's consumer group."""
+    # Send the group lock's requests to a fake coordinator.
     groups = FakeGroups(FastClock())
     harness.brokers.clock = groups.clock  # type: ignore[assignment]
     harness.brokers.client.ask = groups.ask  # type: ignore[method-assign]
@@ -64,6 +65,7 @@ def test_group_lock_is_also_taken_during_a_migration(
     registry = harness.registry
     ensemble.clock = THREADS
     ensemble.connected = False
+    # This ZooKeeper lock always succeeds and has no znode, so only the group shows a holder.
     zookeeper_lock = SimpleNamespace(node="0", acquire=lambda blocking: True)
     ensemble.Lock = lambda *_args: zookeeper_lock
 

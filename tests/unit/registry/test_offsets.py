@@ -215,5 +215,7 @@ def test_reader_follows_moved_leaders_and_drops_deleted_topics(
 def test_coordinator_partition_matches_java(
     group: str, expected_of_50: int, expected_of_7: int
 ) -> None:
+    """Kafka assigns a group to a partition of __consumer_offsets by the Java hash code of its name.
+    The tool must compute the same partition, whether the topic has 50 partitions or 7."""
     assert coordinator_partition(group, partitions=50) == expected_of_50
     assert coordinator_partition(group, partitions=7) == expected_of_7

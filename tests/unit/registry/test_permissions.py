@@ -43,8 +43,8 @@ def suggested_acl_options(node: FakeKafka) -> str:
 
 
 def test_topics_hidden_by_acls_for_other_users_are_reported(node: FakeKafka) -> None:
-    """The advice lists single topics, because an ACL on '*' would deny every client without
-    ACLs."""
+    """The cluster allows access to topics without ACLs, but other users' ACLs hide some topics from
+    the tool. The advice lists those topics, because an ACL on '*' would lock out other clients."""
     node.session = AllowEveryoneSession
     node.state.acls = {"pay-": PREFIXED}
     operation = "--operation Describe"
@@ -58,6 +58,8 @@ def test_topics_hidden_by_acls_for_other_users_are_reported(node: FakeKafka) -> 
 
 
 def test_before_kafka_2_0_the_acls_are_also_read(node: FakeKafka) -> None:
+    """Another user's ACL hides "clicks" from the tool. That is also detected with version 0 of
+    DescribeAcls, the only version before Kafka 2.0."""
     node.session = AllowEveryoneSession
     node.state.versions = {"DescribeAcls": 0}
     node.state.acls = {"clicks": LITERAL}
@@ -80,6 +82,7 @@ def test_unreadable_acls_are_an_error_only_if_access_is_open_by_default(
 def test_denied_topic_suggests_an_acl_for_all_topics(node: FakeKafka) -> None:
     """The client probes its permissions by requesting a made-up topic, which this node denies."""
     node.state.other_topics = DENIED
+    # The probe works with current APIs, with Metadata version 4, and without DescribeAcls.
     for versions in {}, {"Metadata": 4}, {"DescribeAcls": UNSUPPORTED}:
         node.state.versions = versions
         assert suggested_acl_options(node) == "--operation Describe --topic '*'"

@@ -44,7 +44,8 @@ def kafka() -> Iterator[FakeCluster]:
 
 
 def test_replica_is_in_sync_only_if_all_sources_agree(kafka: FakeCluster) -> None:
-    """Broker 1 reports two healthy partitions of "clicks" and one of "views". Broker 2 differs."""
+    """Broker 1 reports full ISRs for two partitions of "clicks" and one of "views". Broker 2
+    reports one partition as lagging. The merged result has the smaller ISR for that partition."""
     kafka.set_state(2, topics={"clicks": (HEALTHY_PARTITION, LAGGING_PARTITION, HEALTHY_PARTITION)})
     clicks, views = read_placement(kafka, sources=2).topics
     assert clicks.partitions == (FULL_ISR, SHRUNK_ISR, FULL_ISR)
@@ -61,7 +62,8 @@ def test_placement_lists_the_replicas_that_a_reassignment_removes(kafka: FakeClu
     # Each reassignment is (adding, removing). This one began after the replicas were read:
     # broker 9 is not a replica yet, so partition 0 is left unchanged.
     just_started = ([9], [1])
-    reassignments = {"clicks": {0: just_started, 1: ([3], [1, 9])}, "gone": {0: ([], [])}}
+    in_progress = ([3], [1, 9])  # broker 9 has no replica to remove, so it is ignored
+    reassignments = {"clicks": {0: just_started, 1: in_progress}, "gone": {0: ([], [])}}
     kafka.set_state(3, errors={}, reassignments=reassignments)
     placement = read_placement(kafka)
 
@@ -74,10 +76,13 @@ def test_placement_lists_the_replicas_that_a_reassignment_removes(kafka: FakeClu
 
 
 def test_failed_reassignment_request_is_an_error_only_with_kraft(kafka: FakeCluster) -> None:
-    """ListPartitionReassignments can hang even while the quorum responds."""
+    """ListPartitionReassignments times out. A health check tolerates that in a ZooKeeper cluster,
+    but reports the state of a KRaft cluster as unknown."""
     kafka.set_state(errors={"ListPartitionReassignments": "REQUEST_TIMED_OUT"})
     zookeeper_brokers = BrokersWithFixedSources(kafka)
-    kraft_brokers = Brokers(zookeeper_brokers.client, zookeeper_brokers.clock, timeout=5.0)
+    kraft_brokers = Brokers(
+        zookeeper_brokers.client, zookeeper_brokers.clock, timeout=5.0, has_zookeeper=False
+    )
     kraft_brokers.addresses = zookeeper_brokers.addresses
 
     assert zookeeper_brokers.state().unknown == ""
@@ -85,8 +90,8 @@ def test_failed_reassignment_request_is_an_error_only_with_kraft(kafka: FakeClus
 
 
 def test_min_isr_is_read_only_for_topics_where_it_matters(kafka: FakeCluster) -> None:
-    """The expected values are for "whole", "behind" and "moves". None means that it was
-    not read."""
+    """Topic "whole" is in sync, "behind" has a lagging replica, and "moves" is being reassigned.
+    The expected min ISRs are in that order, with None for one that was not read."""
     kafka.set_state(
         topics={
             "whole": (HEALTHY_PARTITION,),
@@ -99,7 +104,7 @@ def test_min_isr_is_read_only_for_topics_where_it_matters(kafka: FakeCluster) ->
     )
     # The min ISR of the healthy topic is not needed if only one broker is stopped.
     for stopping, expected_min_isrs in (
-        (None, [2, 2, 2]),
+        (None, [2, 2, 2]),  # no particular stop is planned
         ((1,), [None, 2, 2]),
         ((1, 2), [2, 2, 2]),
     ):
@@ -163,6 +168,8 @@ def test_min_isr_is_sampled_in_a_large_cluster_restarted_brokers_first() -> None
 
 
 def test_requests_use_the_callers_timeout(kafka: FakeCluster) -> None:
+    """Each response takes 0.1 s, and a read needs at least two: ApiVersions and the request itself.
+    Both reads therefore time out, and their errors show which timeout applied."""
     kafka.set_state(delay_s=0.1)
     # Each request for the placement gets at least 0.2 s, however little time remains.
     with pytest.raises(RegistryUnavailable, match="within 0.2 s"):
@@ -224,6 +231,7 @@ def test_placement_without_acls_is_read_and_lists_what_is_unknown(
 
 
 def test_topic_min_isr_is_also_read_before_kafka_1_1(kafka: FakeCluster) -> None:
+    """Before Kafka 1.1, brokers support only version 0 of DescribeConfigs."""
     kafka.set_state(min_isr={"clicks": 2, "views": 3}, versions={"DescribeConfigs": 0})
     assert [topic.min_in_sync for topic in read_placement(kafka).topics] == [2, 3]
 

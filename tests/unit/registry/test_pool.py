@@ -176,6 +176,8 @@ def test_an_expired_sasl_session_is_replaced_within_the_request(node: FakeKafka)
 
 
 def test_a_connection_is_replaced_only_once_and_then_fails_like_a_new_one(node: FakeKafka) -> None:
+    """The broker starts to close every connection. A request (`loading`) fails on the pooled
+    connection and is retried on one new connection. Its error is the same as without a pool."""
     timeouts = []
 
     def connect(address: Address, timeout: float) -> socket.socket:
@@ -183,6 +185,7 @@ def test_a_connection_is_replaced_only_once_and_then_fails_like_a_new_one(node: 
         return socket.create_connection(address)
 
     client = KafkaClient(SASL_ACCESS, Clock(), connect)
+    # Leave a connection in the pool. Its replacement must not inherit this longer timeout.
     client.loading(node.address, timeout=2 * TIMEOUT_S)
     node.state.behaviour = "close"
     with pytest.raises(KafkaUnavailable) as reused_failure:

@@ -75,6 +75,8 @@ def test_lagging_replica_without_a_reassignment_is_reported_at_once(
 
 
 def test_just_started_reassignment_removes_no_replica_yet(harness: StaleMetadataHarness) -> None:
+    """A reassignment has begun, but the brokers' metadata does not list its new replica yet. The
+    placement ignores the reassignment until that replica appears."""
     harness.set_topics({"clicks": (FakePartition(replicas=(1, 2), isr=(1, 2), leader=1),)})
     for node in harness.nodes.values():
         # The reassignment adds broker 3 and removes broker 2.

@@ -148,6 +148,8 @@ def test_credentials_in_properties_take_precedence(
 
 
 def test_extensions_are_sent_with_the_token(client: OAuthClient) -> None:
+    """The JAAS option extension_team=x becomes the field team=x of the OAUTHBEARER message. That
+    message begins with the header "n,,", and byte 1 separates its fields."""
     with token_endpoint(token_response("t1")) as endpoint:
         client.configure(endpoint.url, f"{CREDENTIALS} extension_team=x")
         assert client.first_sasl_message() == "n,,\x01auth=Bearer t1\x01team=x\x01\x01"
@@ -261,7 +263,8 @@ def test_an_echoed_secret_is_masked_in_any_encoding(client: OAuthClient, urlenco
 
 
 def test_a_secret_is_masked_before_the_reason_is_shortened(client: OAuthClient) -> None:
-    # The password is placed so that shortening the text would cut off its closing quote.
+    """The endpoint's error has a quoted password that spans the 500-character limit. Shortening the
+    text first would cut off the closing quote, and could leave the password unmasked."""
     description = f"{'x' * 440} password='open sesame {'y' * 100}'"
     with token_endpoint(http_response(400, error_description=description)) as endpoint:
         assert "sesame" not in client.configure(endpoint.url).failure_message()

@@ -64,6 +64,8 @@ ENDPOINTS = """{"host": "n1", "endpoints":
     ],
 )
 def test_the_host_comes_from_the_registration(registration, listener, expected_host):
+    """ENDPOINTS has the host n1, an INTERNAL listener at n1.internal, and a V6 listener at fd00::1.
+    If no listener is requested, the host field is used, or else the first valid endpoint."""
     assert (
         host_of(broker_id=1, registration=registration.encode(), listener=listener) == expected_host
     )
@@ -102,10 +104,11 @@ def test_lock_holder_description_is_bounded() -> None:
 
 
 def test_brokers_that_hide_topics_or_are_unreachable_get_a_warning() -> None:
-    """`_try_kafka` is the startup check of the brokers' listeners. `known` is the
-    number of brokers."""
+    """At startup, `_try_kafka` checks the listeners of the three known brokers. It warns after
+    three failed attempts, 1 s apart. The upper time limits below are only loose bounds."""
     harness = ZooKeeperHarness()
     with harness.kafka:
+        # The brokers deny access to a topic.
         harness.kafka.set_state(topic_errors={"x": "TOPIC_AUTHORIZATION_FAILED"})
         started_at = harness.brokers.clock.now()
         (warning,) = harness.registry._try_kafka(known=3)
@@ -194,6 +197,8 @@ def test_a_lock_is_released_before_its_session_ends() -> None:
 
 
 def test_lock_is_not_confirmed_by_the_znode_of_an_earlier_session() -> None:
+    """The lock's znode still exists, but belongs to the run's previous session. It will disappear
+    when that session expires, so the lock is treated as lost."""
     world = make_zookeeper_world()
     lock = Lock(SimulatedConnection(world), holder={})
     lock.take()
@@ -205,6 +210,9 @@ def test_lock_is_not_confirmed_by_the_znode_of_an_earlier_session() -> None:
 
 
 def test_connection_loss_right_after_a_response_keeps_the_lock() -> None:
+    """ZooKeeper becomes unreachable for 1 s, just as a lock check reads the lock's znode. That
+    check fails, but the session survives, so the next check finds the lock still held."""
+
     def get_then_disconnect(path: str) -> Any:
         world.registry_unreachable_until = world.clock.now() + 1
         world.ensemble.get = original_get
@@ -223,8 +231,10 @@ def test_connection_loss_right_after_a_response_keeps_the_lock() -> None:
 
 
 def test_lock_conflict_is_described_whenever_the_holder_exits() -> None:
+    """Another run holds the lock, and exits while this run tries to take it. Whatever the timing,
+    this run either gets the lock or raises LockHeld with a description of the holder."""
     holder_descriptions = set()
-    # Let the holder exit between each pair of ZooKeeper responses in turn.
+    # Let the holder exit after 0 to 8 ZooKeeper responses, halfway to the next one.
     for response_count in range(9):
         world = make_zookeeper_world()
         world.ensemble.let_another_run_lock()
@@ -234,8 +244,8 @@ def test_lock_conflict_is_described_whenever_the_holder_exits() -> None:
         try:
             Lock(SimulatedConnection(world), holder={}).take()
         except LockHeld as error:
-            message_parts = re.split("[:,.] ", str(error))
-            holder_descriptions.add(message_parts[1])
+            _summary, description, *_details = re.split("[:,.] ", str(error))
+            holder_descriptions.add(description)
     # The simulated holder omits its pid and start time. The second description applies if the
     # holder exits before its znode is read.
     assert holder_descriptions == {f"{LOCK} does not identify itself", "a run that has just exited"}
@@ -385,6 +395,7 @@ def test_one_thread_reconnects_and_the_others_keep_their_timeout() -> None:
     server_errors = {}
     connection = SlowConnection(world, server_errors, takes_s=5)
     connection.connect()
+    # The connection is lost, and both servers (a and b) refuse at first.
     server_errors.update(a=REFUSED, b=REFUSED)
     connection.client.client_state = KeeperState.CLOSED
     reconnecting_thread = world.clock.start_thread(connection.sync)
@@ -392,7 +403,7 @@ def test_one_thread_reconnects_and_the_others_keep_their_timeout() -> None:
     with pytest.raises(RegistryUnavailable, match="timed out while reconnecting"):
         connection.sync(timeout=2.0)
 
-    reconnecting_thread.result()
+    reconnecting_thread.result()  # raises if the first request failed too
 
 
 def test_invalid_connect_string_is_a_usage_error() -> None:
@@ -455,6 +466,8 @@ def test_server_names_are_resolved_remotely_over_ssh() -> None:
 
 
 def test_closed_connection_suggests_bootstrap_server() -> None:
+    """The server closes every connection at once. The address may be a Kafka listener instead of
+    ZooKeeper, so the advice mentions the option for Kafka."""
     with listening(socket.socket.close) as port:
         registry = make_registry(f"127.0.0.1:{port}", timeout=0.5)
         with pytest.raises(RegistryUnavailable) as raised, closing(registry):
@@ -518,8 +531,8 @@ class FakeZooKeeperServer:
 
 
 def test_connection_succeeds_if_one_of_two_servers_is_silent() -> None:
-    """Kazoo tries the servers in random order, so six connections are likely to cover both
-    orders."""
+    """One server responds and the other is silent, and `connect` must not raise. Kazoo tries them
+    in random order, so six connections are likely to cover both orders."""
     with socket.create_server(("127.0.0.1", 0)) as listener, unresponsive_port() as silent_port:
         FakeZooKeeperServer(listener)
         address = f"127.0.0.1:{silent_port},127.0.0.1:{listener.getsockname()[1]}"
@@ -548,7 +561,8 @@ def unresponsive_port() -> Iterator[int]:
 
 
 def test_concurrent_requests_after_a_session_loss_share_one_new_session() -> None:
-    """Each broker of a batch is observed on its own thread."""
+    """The connection drops, and then eight threads send a request at once, as they do for the
+    brokers of a batch. Only one of them may reconnect."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         server = FakeZooKeeperServer(listener)
         address = f"127.0.0.1:{listener.getsockname()[1]}"
@@ -556,7 +570,7 @@ def test_concurrent_requests_after_a_session_loss_share_one_new_session() -> Non
         with closing(connection):
             connection.connect()
             connection.sync()
-            connection.client.stop()
+            connection.client.stop()  # drops the connection
             in_parallel(dict.fromkeys(range(8), connection.sync))
         # A late request from a thread must not reopen the closed connection.
         with pytest.raises(RegistryUnavailable):

@@ -75,6 +75,8 @@ def test_restarted_broker_is_queried_at_its_new_address(
 
 
 def test_kraft_controllers_must_respond_once_kraft_leads(harness: ZooKeeperHarness) -> None:
+    """During a migration, KRaft controllers take over from ZooKeeper. A run in progress continues
+    as long as the active controller responds, but a new run is refused."""
     harness.led_by_kraft()
     assert harness.state().is_led_by_kraft
     assert not harness.state().unknown
@@ -236,6 +238,8 @@ def test_each_broker_is_queried_on_its_own_listener_if_none_is_shared(
 def test_a_check_reads_no_registration_unless_the_controller_is_new(
     harness: ZooKeeperHarness,
 ) -> None:
+    """The controller is a known broker, and later there is none. Neither health check needs a
+    broker's registration, so both succeed (`unknown` has no error) although none can be read."""
     # Make any attempt to read a registration fail.
     harness.ensemble.get_async = None
     assert harness.state().unknown == ""
@@ -264,8 +268,8 @@ def test_leader_election_request_goes_to_the_active_controller(harness: ZooKeepe
     led_by_broker_2 = Partition("t", 0, replicas=(1, 2), isr=(1, 2), leader=2)
     harness.kafka.set_state(
         topics={"t": (FakePartition(replicas=(1, 2), isr=(1, 2), leader=2),)},
-        leader=3,
-        next_controller_ids=[],
+        leader=3,  # the active controller
+        next_controller_ids=[],  # no response reports another controller
     )
 
     assert harness.registry.elect_preferred(brokers=[1], timeout=5.0) == (led_by_broker_2,)

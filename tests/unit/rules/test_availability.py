@@ -145,6 +145,9 @@ def moving_from_3_to_4(in_sync: tuple[int, ...]) -> Replicas:
     ],
 )
 def test_stop_must_leave_every_partition_at_min_isr(replicas, stopped_ids, is_safe):
+    """Min ISR is 2. `moving_from_3_to_4` is a reassignment from brokers 1, 2, 3 to brokers 1, 2, 4.
+    The old replica on broker 3 stops counting once broker 4 is in sync, as Kafka is about to remove
+    it."""
     reasons = blocking_partitions(stopped_ids, placement_of(replicas, min_in_sync=2))
     is_allowed = not reasons
     assert is_allowed is is_safe
@@ -180,6 +183,8 @@ def test_blocking_partition_is_reported_with_the_brokers_it_waits_for() -> None:
 
 
 def test_absent_brokers_are_treated_as_out_of_sync() -> None:
+    """The ISR still lists all four brokers, although some are absent. Stopping broker 1 leaves the
+    required two replicas if one broker is absent, but not if two are."""
     placement = placement_of(Replicas(assigned=FOUR_BROKERS, in_sync=FOUR_BROKERS), min_in_sync=2)
     assert not blocking_partitions(batch=[1], placement=without(placement, away=[2]))
     assert blocking_partitions(batch=[1], placement=without(placement, away=[2, 3]))

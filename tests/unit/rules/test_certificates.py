@@ -78,7 +78,8 @@ def test_validity_period_decides_the_problems_and_warnings(
 def test_a_short_lived_certificate_is_at_risk_only_in_its_last_third(
     ca: CertificateAuthority, days_from_now: int, warnings: list[str]
 ) -> None:
-    # The certificate was issued 3 days ago, so its lifetime is 30 days.
+    """The certificate was issued 3 days ago and expires in 27 days. The last third of its 30-day
+    lifetime therefore begins 17 days from now."""
     chain = issue_chain(ca, days=27)
     tls = replace(node_with_certificate(chain), now=time.time() + days_from_now * DAY_S)
     assert verdict_codes(tls) == Codes(warnings=warnings)
@@ -96,7 +97,7 @@ def test_a_fresh_short_lived_certificate_does_not_hide_an_expiring_ca(tmp_path: 
     assert verdict_codes(with_ca) == Codes(warnings=[AT_RISK])
 
 
-def test_an_expired_certificate_is_only_a_warning_if_the_harm_is_not_certain(
+def test_an_expired_certificate_is_only_a_warning_if_the_restart_may_be_harmless(
     ca: CertificateAuthority,
 ) -> None:
     expired_chain = issue_chain(ca, days=-1)
@@ -110,7 +111,7 @@ def test_an_expired_certificate_is_only_a_warning_if_the_harm_is_not_certain(
         replace(node_with_certificate(expired_chain), may_change=True),
     ):
         assert verdict_codes(tls) == Codes(warnings=[INVALID])
-    # The harm is certain if the restart replaces a valid certificate, or if other nodes must accept
+    # The restart is refused if it replaces a valid certificate, or if other nodes must accept
     # the expired one (`is_internal`).
     assert verdict_codes(node_with_certificate(expired_chain, served=issue_chain(ca))) == Codes(
         problems=[INVALID]
@@ -155,6 +156,8 @@ def test_only_a_newly_served_invalid_certificate_stops_the_roll(ca: CertificateA
 
 
 def test_certificates_that_can_no_longer_be_read_are_reported(ca: CertificateAuthority) -> None:
+    """Each call compares a node before and after its restart. The node is reported if its
+    certificate could be checked before, but can no longer be checked."""
     valid_node = node_with_certificate(issue_chain(ca))
     expired_chain = issue_chain(ca, days=-1)
     unreadable_node = NodeTls((TlsListener("A", rejection="no such file"),))
@@ -166,6 +169,7 @@ def test_certificates_that_can_no_longer_be_read_are_reported(ca: CertificateAut
         node_with_certificate(expired_chain),
     ):
         assert find_newly_unchecked(valid_node, after)
+    # A certificate that can still be read is not reported here, even if it has expired.
     assert not find_newly_unchecked(valid_node, valid_node)
     assert not find_newly_unchecked(
         valid_node, node_with_certificate(expired_chain, served=expired_chain)
@@ -272,8 +276,11 @@ def test_a_ca_is_rotated_in_two_rolls(ca: CertificateAuthority, tmp_path: Path) 
 
     assert distrusted_node_ids(first_roll, first_roll) == []
     assert distrusted_node_ids(second_roll, second_roll) == []
+    # A peer that still runs with its old trust store would reject the new certificate.
     assert distrusted_node_ids(both_at_once, both_at_once) == [1, 2]
+    # A restarted peer would reject the old certificate, which the other node still serves.
     assert distrusted_node_ids(without_old_ca, without_old_ca) == [1, 2]
+    # Node 2 missed the first roll, so it rejects the new certificate of node 1.
     assert distrusted_node_ids(
         internal_node(new_chain, trusts=[ca, new_ca]), internal_node(old_chain, trusts=[ca])
     ) == [1]
@@ -368,6 +375,9 @@ OTHER_STORE = {"listener.name.a.ssl.keystore.location": "/other"}
 def test_failed_listener_is_refused_unless_a_dynamic_store_may_replace_its_own(
     tls: NodeTls, dynamic_settings: dict[str, str | None] | None, expected_codes: Codes
 ) -> None:
+    """According to its file, a listener has no key store (NO_KEY), or one that Kafka cannot load
+    (REJECTED). That is a problem, which blocks the restart, unless a dynamic setting may supply
+    another store (OTHER_STORE)."""
     assert verdict_codes(without_overridden(tls, dynamic_settings)) == expected_codes
 
 

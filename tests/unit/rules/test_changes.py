@@ -88,9 +88,11 @@ def test_every_hazard_is_named_by_its_first_synonym(setting):
             {"delete.topic.enable": "false"},
             id="case of a boolean",
         ),
+        # Kafka's default for num.io.threads is 8.
         pytest.param({}, {IO_THREADS: "8"}, id="default is added"),
         pytest.param({IO_THREADS: "8"}, {}, id="default is removed"),
         pytest.param({"broker.id": "1"}, {}, id="broker id is removed"),
+        # Kafka reads a stray line of a private key as a setting, and hides its value (None).
         pytest.param({"a line of a key": None}, {}, id="stray line of an inline key is removed"),
     ],
 )
@@ -153,8 +155,9 @@ def test_edit_is_shown_and_data_loss_is_highlighted(old, new, expected_values, i
 
 
 def test_old_text_is_hidden_if_a_provider_may_have_supplied_it():
-    """A config provider may supply secrets. The old rack is text and is hidden, but a
-    number is shown."""
+    """The broker uses a config provider, so any text value may be a secret. The old rack is
+    therefore hidden, but the old thread count is shown. None is a value that Kafka does not
+    reveal."""
     old = running_settings({"config.providers": None, "broker.rack": "secret", IO_THREADS: "3"})
     new = next_settings(
         {"broker.rack": "a", IO_THREADS: "6"}, hidden=frozenset({"config.providers"})
@@ -240,8 +243,8 @@ def test_new_line_with_the_default_has_no_effect_under_a_dynamic_setting():
 
 
 def test_existing_upper_case_listener_prefix_is_not_reported():
-    """Kafka expects a lower-case listener name here, but the line is not new, so it is
-    not a change."""
+    """The file has a setting that Kafka does not recognize (`unknown`), because its listener name
+    is in upper case. The running broker already has that line, so no change is reported."""
     name = "listener.name.SSL.ssl.keystore.location"
     before = running_settings({name: "/a"})
     after = next_settings({}, unknown=frozenset({name}))
@@ -524,7 +527,9 @@ def test_change_that_the_plan_showed_is_not_refused_later(planned, is_lost):
 def test_line_stays_lost_until_an_operator_sets_a_value(
     old, damaged_file, later_file, expected_still_lost
 ):
-    """`damaged_file` loses a line of `old`. The broker is later found running with `later_file`."""
+    """`damaged_file` loses a line of `old`, and the broker is later found running with
+    `later_file`. A value that returns to Kafka's default is lost only if the file looks replaced.
+    The "reset" cases drop IO_THREADS to make it look that way."""
     (lost_line,) = lost_lines(running_settings(old), next_settings(damaged_file))
     assert is_still_lost(lost_line, running_settings(later_file)) == expected_still_lost
 
@@ -564,12 +569,16 @@ def test_topic_with_its_own_value_is_not_at_risk(static, expected_topics):
 
 
 def test_outcome_separates_applied_missing_and_unplanned_changes():
+    """The plan has an upgrade, two edits and a misspelled setting. After the restart, only the
+    thread count is as planned, and the rack has changed unexpectedly. The upgrade is not a setting,
+    so its status stays PLANNED."""
     before = running_settings({IO_THREADS: "3", RETENTION_HOURS: "24", "broker.rack": "a"})
     plan = next_settings(
         {IO_THREADS: "6", RETENTION_HOURS: "48", "broker.rack": "a"},
         unknown=frozenset({"num.io.thread"}),
     )
     planned = [Change("Kafka", old="3.9", new="4.1", is_setting=False), *compare(before, plan)]
+    # Kafka lists the misspelled setting without a value.
     after = running_settings(
         {IO_THREADS: "6", RETENTION_HOURS: "24", "broker.rack": "b", "num.io.thread": None}
     )
@@ -585,7 +594,9 @@ def test_outcome_separates_applied_missing_and_unplanned_changes():
 
 
 def test_value_from_a_config_provider_stays_hidden_after_the_restart():
-    """The rack may be a secret from the config provider, so its change is left out."""
+    """The rack and the thread count change on a broker with a config provider. Text may be a secret
+    from that provider, so only the number is reported. None is a value that Kafka does not
+    reveal."""
     before = running_settings({"config.providers": None, "broker.rack": "old secret"})
     after = running_settings(
         {"config.providers": None, "broker.rack": "new secret", IO_THREADS: "6"}

@@ -133,8 +133,9 @@ def test_guard_takes_over_in_the_expected_cases(facts, takes_over):
 
 
 def test_closed_port_of_a_metrics_agent_does_not_mean_that_the_broker_is_down():
-    """Refusal.SOURCE is a closed port of the metrics agent. Refusal.NODE is one of the
-    node itself."""
+    """The cluster lists a broker, but a connection to it is refused. If the port is the metrics
+    agent's (SOURCE), the broker's condition is unknown (UNSEEN). If the port is the broker's own
+    (NODE), the broker is down (GONE)."""
     refused_reading = MetricsReading(
         asked_at=0, answered_at=0, reason="refused", refusal=Refusal.SOURCE
     )
@@ -161,6 +162,8 @@ def test_member_without_metrics_is_not_reported_as_having_left():
 
 
 def test_controller_of_a_batch_is_not_stopped_during_an_external_shutdown():
+    """The controller, broker 1, is due to be stopped last in its batch. Another user begins to
+    restart it first. The run must detect that shutdown, and send no stop command of its own."""
     was_already_stopping = []
 
     class StopRecordingWorld(World):
@@ -168,6 +171,7 @@ def test_controller_of_a_batch_is_not_stopped_during_an_external_shutdown():
             was_already_stopping.append(bool(server.jvm.is_stop_requested))
             super().on_stop_command(server)
 
+    # Broker 1 shuts down more slowly than broker 3, so it is still registered at its turn.
     brokers = (
         BrokerBehaviour(unregisters_after_s=9.0),
         HEALTHY_BROKER,
@@ -196,12 +200,12 @@ def test_controller_of_a_batch_is_not_stopped_during_an_external_shutdown():
 
 @pytest.mark.parametrize("result", [CheckResult(defers=True), CheckResult(outdates=True)])
 def test_controller_of_a_batch_is_stopped_only_if_the_gate_clears_it(result, monkeypatch):
-    """An extra check keeps the controller out of its batch, by putting another broker
-    first (`defers`) or by invalidating earlier results (`outdates`). The controller is
-    restarted later instead."""
+    """Four brokers are restarted in pairs. Just before the controller's stop, a check reports that
+    another broker must go first (`defers`), or that earlier results are stale (`outdates`). The
+    controller leaves its batch and is restarted later."""
 
     def run_check(probe):
-        # The controller is stopped last, when the rest of its batch is already down.
+        # The controller is stopped last, when the rest of its batch is already down (`away`).
         return result if probe.away else CheckResult()
 
     check = GateCheck(run_check, protects="", max_age_s=600)
@@ -246,15 +250,18 @@ def test_a_health_check_and_a_stop_agree_on_a_slow_listener(response_time_s, is_
 
 @pytest.mark.parametrize("has_usable_listener", [False, True])
 def test_another_broker_that_is_shutting_down_blocks_a_stop(has_usable_listener):
+    """Broker 1 is about to be stopped. The metrics check passes at first, and fails once another
+    broker reports a controlled shutdown."""
+    reading_expiry_s = 5  # the check does not read the metrics again while they are recent
     world = World(Schedule(THREE_BROKERS, has_usable_listener=has_usable_listener))
     roll = world.make_roll()
     probe = Probe(watch=roll.watch, clock=roll.clock, batch=[roll.brokers[1]])
     roll.watch.check()
-    world.clock.sleep(5)
+    world.clock.sleep(reading_expiry_s)
     assert gate_checks.check_metrics(probe).reasons == ()
 
     world.servers[2].jvm.state = PENDING_CONTROLLED_SHUTDOWN
-    world.clock.sleep(5)
+    world.clock.sleep(reading_expiry_s)
     codes = [reason.code for reason in gate_checks.check_metrics(probe).reasons]
     world.exit_tool()
     assert codes == ["broker-not-running"]
@@ -363,9 +370,13 @@ ALL_CHECKS = [name_of(check) for check in GATE_CHECKS]
 def test_stale_checks_are_repeated_a_limited_number_of_times(
     usual_response_s, durations_s, expected_checks
 ):
-    """A slow check makes earlier results stale, and the whole round is then repeated up to three
-    times. After that, only the most time-critical checks are repeated. Results may be older in a
-    cluster that usually responds slowly, except for the result of the listener check."""
+    """A slow check before a stop makes earlier results stale. All checks then run up to four times,
+    after which only the most time-critical ones are repeated.
+
+    The relevant checks run in this order, with these maximum ages: node, cluster (20 s), metrics
+    (15 s), partitions (10 s), listeners (6 s), quorum (3 s), lock. A usual response time of 3 s
+    doubles the ages, and 6 s quadruples them. Even then, a listener check older than 6 s is
+    repeated on its own."""
     gate = Gate(GATE_CHECKS, streak_s=110, usual_s=usual_response_s)
     assert checks_run_until_clear(gate, durations_s) == expected_checks
 
@@ -374,6 +385,9 @@ def test_stale_checks_are_repeated_a_limited_number_of_times(
     "schedule_options", [{"registry": KRAFT}, {}], ids=["listeners", "metrics"]
 )
 def test_broker_death_during_a_slow_lock_check_blocks_the_stop(schedule_options):
+    """Another broker crashes during a slow lock check, after the other checks have passed. The run
+    must check again and send no stop. The case id says which check detects the crash."""
+
     class SlowLock(RecordingLock):
         def ensure_held(self):
             self._clock.sleep(15.0)
@@ -413,6 +427,8 @@ def test_architecture_page_matches_the_gate_checks():
 
 
 def test_refused_metrics_port_blocks_a_stop_but_a_timeout_does_not():
+    """Before a stop, the metrics of another broker cannot be read. A refused connection may mean
+    that the broker is down, so it blocks the stop. A timeout may only mean slow metrics."""
     timed_out_reading = MetricsReading(asked_at=0, answered_at=0, reason="timed out")
     refused_reading = replace(timed_out_reading, refusal=Refusal.SOURCE)
 
@@ -423,13 +439,13 @@ def test_refused_metrics_port_blocks_a_stop_but_a_timeout_does_not():
 
 
 def test_time_in_suspend_is_treated_as_time_without_the_lock():
-    """Another process restarts a broker before the lock expires, which is normally harmless. After
-    a suspend, that restart falls within the time when a second run may have held the lock."""
+    """Another process restarts a broker. Later, the run finds its lock expired after a 30-minute
+    suspend. The restart may be the work of a second run during the suspend, so this run aborts."""
 
     class SuspendedLock(RecordingLock):
         def ensure_held(self):
             if was_lost := super().ensure_held():
-                # Simulate a 30-minute suspend, during which only the wall clock advances.
+                # Simulate the suspend by backdating the wall-clock time of the last lock check.
                 world.roll.lease.held_on -= 1800
             return was_lost
 

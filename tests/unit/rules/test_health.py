@@ -215,11 +215,12 @@ def test_unexpected_jvm_restart_breaks_the_streak_and_is_counted() -> None:
     """A JVM is identified by its start time. Checks report `start_ms=5` unless they
     pass another."""
     cluster = SingleBrokerCluster()
+    # The run restarts broker 1 twice itself. Neither restart is counted as unexpected.
     cluster.history.jvms.came_back(1, Jvm(start_ms=4, uptime_ms=0))
-    # The run started this JVM itself, so the restart is expected.
     cluster.history.jvms.came_back(1, Jvm(start_ms=5, uptime_ms=0))
     assert cluster.check(at=100, uptime_ms=50_000) == HEALTHY
 
+    # Another process restarts the broker twice. Each new JVM fails only its first check.
     for now, start_ms, expected_text in ((110, 6, "first time"), (130, 7, "2 times so far")):
         verdict = cluster.check(at=now, uptime_ms=1_000, start_ms=start_ms)
         assert [reason.code for reason in verdict.reasons] == ["broker-restarted-by-others"]
@@ -305,8 +306,9 @@ def test_unhealthy_cluster_is_rechecked_before_the_interval_ends(
     ],
 )
 def test_unhealthy_time_is_added_up_to_the_limit(verdicts, check_duration_s):
-    """The wait before a failed check counts as unhealthy, as does the duration of that check. The
-    error repeats the reason of the UNHEALTHY verdict."""
+    """Unhealthy time includes each failed check and the wait before it. Several 10 s waits
+    therefore reach the 30 s limit, as does one 30 s check. The error repeats the reason of
+    UNHEALTHY."""
     with pytest.raises(NeverHealthy, match="broker 2 is not registered"):
         simulate_wait(verdicts, HealthRule(count=3, interval=10, limit=30), check_duration_s)
 
@@ -318,7 +320,8 @@ def test_healthy_time_does_not_count_towards_the_limit() -> None:
 
 
 def test_time_in_suspend_does_not_count_towards_the_limit() -> None:
-    # A check that takes longer than longest_check means that the tool was suspended.
+    """Two failed checks take 600 s each, which looks like a suspend of the tool. Each is counted as
+    only `longest_check` (30 s), so the wait stays within its 300 s limit and succeeds."""
     rule = HealthRule(count=1, interval=10, limit=300, longest_check=30)
     log = simulate_wait([UNHEALTHY, UNHEALTHY, HEALTHY], rule, check_duration_s=600)
     assert log.streaks == [0, 0, 1]
@@ -334,6 +337,8 @@ def test_long_check_interval_is_not_mistaken_for_a_suspend() -> None:
 
 
 def test_cluster_that_is_unhealthy_only_between_checks_reaches_the_limit() -> None:
+    """Every full check passes, but every poll between two checks fails. The wait must time out with
+    the reason of the poll's UNHEALTHY verdict."""
     clock = WorldClock()
 
     def poll_unhealthy(seconds: float) -> Verdict:
@@ -350,6 +355,9 @@ def test_cluster_that_is_unhealthy_only_between_checks_reaches_the_limit() -> No
 
 
 def test_time_limit_resets_while_replicas_catch_up() -> None:
+    """`counts` has the number of under-replicated partitions at each failed check. The wait
+    continues while that number keeps falling. The initial 0 must not hide the later progress."""
+
     def under_replicated_verdicts(counts: list[int]) -> list[Verdict]:
         snapshots = [Snapshot(at=0.0, under_replicated=count) for count in counts]
         return [replace(UNHEALTHY, snapshot=snapshot) for snapshot in snapshots]
@@ -399,6 +407,8 @@ def test_no_sleep_is_shorter_than_the_clock_resolution() -> None:
 
 
 def test_reason_keeps_its_age_when_its_text_changes() -> None:
+    """A reason's text is a changing count, such as 12 and then 9 lagging partitions. Its key stays
+    the same, so its age is measured from the first report."""
     ages = ReasonAges()
 
     def text_with_age(text: str, now: float) -> str:
@@ -455,8 +465,10 @@ NO_BROKER_IS_CONTROLLER = two_readings(broker_1=BROKER_METRICS)
 def test_expected_number_of_active_controllers_is_healthy() -> None:
     """With ZooKeeper, one broker must report being the active controller, if metrics are read at
     all. During a migration that KRaft leads, no broker may."""
+    # With KRaft, no broker has to report being the controller.
     assert verdict_for(KRAFT_STATE) == HEALTHY
     assert verdict_for(KRAFT_STATE, BROKER_1_IS_CONTROLLER) == HEALTHY
+    # Without metrics, it is enough that ZooKeeper lists a controller.
     assert verdict_for(ZOOKEEPER_STATE) == HEALTHY
     assert verdict_for(MIGRATING_STATE, NO_BROKER_IS_CONTROLLER) == HEALTHY
     assert verdict_for(replace(ZOOKEEPER_STATE, leader=1), BROKER_1_IS_CONTROLLER) == HEALTHY
@@ -690,8 +702,8 @@ def test_reason_names_the_broker_that_partitions_wait_for() -> None:
 
 
 def test_health_timeout_gives_advice_that_fits_the_checks() -> None:
-    """A shrunken backlog and a mostly healthy cluster get specific advice. All else gets
-    "Fix this"."""
+    """The wait for health has timed out. The advice is specific if replicas were catching up, or if
+    most checks were healthy. Otherwise, it is the generic "Fix this"."""
     # Each check is a verdict and the number of under-replicated partitions at that time.
     healthy_check = Verdict(Health.HEALTHY), 0
     lagging = Verdict(Health.UNHEALTHY, (Reason(key="u", text="behind", code="under-replicated"),))
@@ -701,13 +713,13 @@ def test_health_timeout_gives_advice_that_fits_the_checks() -> None:
 
     for checks, expected_advice in (
         ([(lagging, 3996), (lagging, 1329)], "3996 partitions were out of sync at first, and 1329"),
-        ([(lagging, 3996), (lagging, 3996)], "Fix this"),
-        ([(lagging, 7), (lagging, 3), (lagging, 5)], "Fix this"),
-        ([(lagging, 7), (unregistered, 3)], "Fix this"),
+        ([(lagging, 3996), (lagging, 3996)], "Fix this"),  # no progress
+        ([(lagging, 7), (lagging, 3), (lagging, 5)], "Fix this"),  # the count rose again
+        ([(lagging, 7), (unregistered, 3)], "Fix this"),  # lag is no longer the problem
         (
             [healthy_check, healthy_check, (lagging, 1)],
             "2 of 3 checks were healthy, but never 12 in a row",
         ),
-        ([healthy_check, (lagging, None)], "Fix this"),
+        ([healthy_check, (lagging, None)], "Fix this"),  # only half were healthy
     ):
         assert expected_advice in what_to_do(checks, count=12)

@@ -152,8 +152,9 @@ def test_an_accepted_replica_is_not_waited_for_if_its_broker_is_gone(in_sync, ex
 def test_a_refusal_because_of_a_down_broker_names_an_option_that_helps(
     running_ids, expected_option
 ):
-    """--allow-downtime lets a partition fall under min ISR, but never stops its last
-    running replica."""
+    """Broker 9 is down, so stopping broker 1 would leave a partition under min ISR.
+    --allow-downtime permits that while broker 2 runs. If broker 1 has the last running replica, it
+    must be excluded."""
     replicas = Replicas(assigned=(*running_ids, 9), in_sync=running_ids)
     placement = Placement((Topic("orders", (replicas,), min_in_sync=2),))
     (reason,) = blocked_by_down_brokers(

@@ -134,6 +134,7 @@ def test_lagging_voters_and_brokers_are_reported() -> None:
 
     for reason in lag_reasons:
         assert expected_texts[reason.key] in reason.text
+        # Ordinary lag must not get the advice for a voter whose disk was replaced.
         assert "disk" not in reason.text
 
 
@@ -179,7 +180,9 @@ def quorum_led_by_2(epoch: int, log_ends: Iterable[int]) -> Quorum:
 def test_voter_is_caught_up_once_it_reaches_the_leaders_earlier_offset(
     earlier_offset, log_ends, epoch, expected_ids
 ):
-    """`log_ends` is for voters 1 to 3, and -1 means unknown. The leader, 2, is always caught up."""
+    """The quorum is read twice. A follower is caught up if it has reached the leader's offset from
+    the first reading, with no election in between. The leader, 2, is always caught up. `log_ends`
+    is the second reading for voters 1 to 3, and -1 means unknown."""
     earlier_quorum = quorum_led_by_2(epoch=1, log_ends=[earlier_offset] * 3)
     current_quorum = quorum_led_by_2(epoch, log_ends)
     voters = confirmed(current_quorum, earlier_quorum).voters
@@ -188,6 +191,8 @@ def test_voter_is_caught_up_once_it_reaches_the_leaders_earlier_offset(
 
 
 def test_no_follower_is_caught_up_if_the_leader_was_not_listed_earlier() -> None:
+    """The earlier reading of the quorum omits leader 2, so the offset that followers must reach is
+    unknown. Only the leader itself is treated as caught up."""
     earlier_quorum = quorum_led_by_2(epoch=1, log_ends=[10])  # lists only voter 1
     current_quorum = quorum_led_by_2(epoch=1, log_ends=[12] * 3)
     voters = confirmed(current_quorum, earlier_quorum).voters
