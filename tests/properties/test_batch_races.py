@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from kafka_rolling_restart.errors import ExitStatus
 from kafka_rolling_restart.model.cluster_state import ClusterState, Placement, Replicas, Topic
 from kafka_rolling_restart.task import Tasks
 from tests.properties.invariants import SimulatedRun, sends_no_concurrent_starts
@@ -102,7 +103,7 @@ def test_delayed_stop_of_every_node_on_a_host_leaves_none_down(
     result = world.run()
 
     assert world.stopped_ids == [1, 4]
-    assert result.exit_code == 4
+    assert result.exit_code == ExitStatus.ENDED_EARLY
     assert result.eventually_up >= {1, 2, 3, 4}
     message = world.ending.message
     assert "stop command for broker 1 (n1) also stopped broker 2 (n1), broker 3 (n1)" in message
@@ -186,7 +187,11 @@ def test_stopped_neighbours_are_started_even_if_one_is_stuck(
 @pytest.mark.parametrize("share_host_name", [True, False])
 @pytest.mark.parametrize("delay_s", [0.0, 3.0, 6.0, 9.0])
 def test_neighbour_is_started_despite_one_lost_query(delay_s: float, share_host_name: bool) -> None:
-    """Broker 1's stop also stops its neighbours, brokers 2 and 3, so the run stops early."""
+    """Broker 1's stop also stops brokers 2 and 3, which share its machine.
+
+    One query about broker 2 then gets no response, at a moment that varies with ``delay_s``. The
+    run aborts because of the faulty stop command, but must leave no broker down.
+    """
     lost_query = Fault(FaultKind.HOST_QUERY_LOST, node_index=1, after_stop=1, delay_s=delay_s)
     schedule = on_one_machine(
         max_unavailable=1, plan_size=1, share_host_name=share_host_name, faults=(lost_query,)
@@ -194,7 +199,7 @@ def test_neighbour_is_started_despite_one_lost_query(delay_s: float, share_host_
 
     result = World(schedule).run()
 
-    assert result.exit_code == 4
+    assert result.exit_code == ExitStatus.ENDED_EARLY
     assert result.eventually_up >= {1, 2, 3, 4}
 
 
@@ -215,7 +220,7 @@ def test_neighbours_are_started_though_the_quorum_went_down_with_them() -> None:
 
     result = world.run()
 
-    assert result.exit_code == 4
+    assert result.exit_code == ExitStatus.ENDED_EARLY
     assert result.eventually_up == {1, 2, 3, 4}
 
 
@@ -280,7 +285,11 @@ class NewTopicDuringSuspension(NewTopicDuringHealthCheck):
 
 
 def test_cluster_is_rechecked_after_the_tool_was_stalled() -> None:
-    """During the stall, a topic appears that cannot lose brokers 1 and 2 at the same time."""
+    """The tool approves the batch of brokers 1 and 2, and is then suspended for 100 s.
+
+    Meanwhile, a topic appears with replicas only on those two. The tool must check again when it
+    wakes up, and leave broker 2 for a later batch.
+    """
     world = World(replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT))
     world.registry = NewTopicDuringSuspension(world)
 
@@ -289,6 +298,10 @@ def test_cluster_is_rechecked_after_the_tool_was_stalled() -> None:
 
 
 def test_no_pause_follows_a_skipped_broker() -> None:
+    """Another user restarts broker 1, so the run skips it.
+
+    The 1000 s pause applies only after a restart by this run, so it must not delay broker 2's stop.
+    """
     external_restart = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
     schedule = replace(
         FOUR_BROKERS_IN_PAIRS,
@@ -323,6 +336,10 @@ def test_unstopped_broker_whose_pre_stop_tasks_ran_is_reported() -> None:
 
 
 def test_failed_pre_stop_task_lists_no_other_broker_in_a_sequential_roll() -> None:
+    """Broker 1 is restarted, and then broker 2's pre-stop task fails.
+
+    "Also not stopped" lists brokers that had their tasks but no stop, so it must not list broker 1.
+    """
     world = World(replace(FOUR_BROKERS_IN_PAIRS, max_unavailable=1))
     world.tasks = Tasks(pre_stop=[DrainTaskThatFailsOnBroker2()])
 
@@ -363,14 +380,20 @@ def test_batching_at_most_doubles_the_downtime_of_brokers_with_slow_metrics() ->
         (BrokerBehaviour(exits_after_s=90.0), 60.0, KRAFT),
         (BrokerBehaviour(is_process_visible=False), 600.0, ZOOKEEPER),
     ],
-    ids=["Java 17", "Java 8", "shutdown outlasts the time limit", "process is hidden"],
+    ids=[
+        "host shows the shutdown",
+        "host cannot show the shutdown",
+        "shutdown outlasts the time limit",
+        "process is hidden",
+    ],
 )
 def test_neighbour_that_was_stopped_by_mistake_is_started(
     behaviour: BrokerBehaviour, time_limit_s: float, registry: str
 ) -> None:
-    """The stop command for broker 1 stops another broker on its machine instead.
+    """Brokers 1 and 2 share a machine, and the stop command for broker 1 stops broker 2 instead.
 
-    On Java 8, the host cannot detect that a broker is in a controlled shutdown.
+    The run must abort, and all four brokers must be up in the end. That also applies if broker 2's
+    shutdown is slow, or if its host cannot show the shutdown or the process.
     """
     behaviours = (behaviour,) * 4
     schedule = on_one_machine(
@@ -379,7 +402,7 @@ def test_neighbour_that_was_stopped_by_mistake_is_started(
 
     result = World(replace(schedule, registry=registry)).run()
 
-    assert result.exit_code == 4
+    assert result.exit_code == ExitStatus.ENDED_EARLY
     assert result.eventually_up >= {1, 2, 3, 4}
 
 
@@ -416,7 +439,7 @@ def test_neighbours_that_also_went_down_are_reported_after_a_second_signal() -> 
         on_one_machine(BrokerBehaviour(exits_after_s=20.0), max_unavailable=1, signals=signals)
     )
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
     message = world.ending.message
     assert all(f"broker {broker_id} (n1)" in message for broker_id in (1, 2, 3))
     assert all(f'"id": {broker_id}' in world.lock.marker for broker_id in (1, 2, 3))
@@ -428,11 +451,12 @@ def test_postponed_neighbour_with_another_host_name_is_started() -> None:
     Broker 2 is left for a later batch, but goes down with broker 1 and has to be started too.
     """
     world = World(on_one_machine(share_host_name=False))
+    # A new topic with replicas only on brokers 1 and 2 rules out a batch with both.
     world.registry = NewTopicAfterBatchChoice(world)
 
     result = world.run()
 
-    assert result.exit_code == 4
+    assert result.exit_code == ExitStatus.ENDED_EARLY
     assert result.eventually_up >= {1, 2, 3, 4}
 
 
@@ -461,6 +485,10 @@ def test_skipped_broker_stays_skipped_when_another_stop_is_retried() -> None:
 
 @pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
 def test_marker_records_a_broker_that_went_down_after_its_restart(registry: str) -> None:
+    """Broker 1 comes back from its restart, crashes later in the roll, and stays down.
+
+    The recovery marker must list broker 1, so that the next run knows about it.
+    """
     crash = Fault(kind=FaultKind.CRASHES, node_index=0, after_stop=1, delay_s=40.0)
     world = World(
         Schedule(
@@ -471,7 +499,7 @@ def test_marker_records_a_broker_that_went_down_after_its_restart(registry: str)
         )
     )
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
     assert '"id": 1' in world.lock.marker
 
 
@@ -484,6 +512,6 @@ def test_resume_command_omits_neighbours_outside_the_plan() -> None:
 
     result = world.run()
 
-    assert result.exit_code == 4
+    assert result.exit_code == ExitStatus.ENDED_EARLY
     assert result.eventually_up >= {1, 2, 3, 4}
     assert [broker.id for broker in world.roll.progress.left] == [1]

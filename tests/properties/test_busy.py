@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from kafka_rolling_restart.errors import ExitStatus
 from tests.simulation.background_load import BackgroundPartition
 from tests.simulation.busy import BROKER, CONDITIONS, FLAPPING, MOVES, WORLDS, roll
 from tests.simulation.clock import FOREVER
@@ -26,7 +27,9 @@ each_cluster_kind = pytest.mark.parametrize("cluster_kind", WORLDS)
 
 @each_cluster_kind
 @pytest.mark.parametrize("condition", CONDITIONS, ids=lambda condition: condition.name)
-def test_a_roll_finishes_without_a_warning(cluster_kind, condition):
+def test_roll_of_a_busy_cluster_finishes_without_a_warning(cluster_kind, condition):
+    """Two of six brokers are restarted during normal activity, such as GC pauses."""
+    # If the condition includes a long catch-up, only broker 1 needs one.
     load = replace(condition.load, big_brokers=1)
 
     world, result = roll(
@@ -42,12 +45,20 @@ def test_a_roll_finishes_without_a_warning(cluster_kind, condition):
 
 @each_cluster_kind
 def test_a_reassignment_that_ends_between_two_requests_breaks_no_streak(cluster_kind):
+    """A reassignment of 1 to 5 s begins every 10 s, so some end in the middle of a health check.
+
+    Their partitions must not be mistaken for under-replicated ones, which would fail the check.
+    """
     world, _ = roll(cluster_kind, brokers=6, load=MOVES, plan_size=2)
     # The reassigned topics are named move0, move1 and so on. No failed check may list one of them.
     assert not re.search(r"[( ]move\d+: ", world.output)
 
 
 def test_large_metadata_on_a_slow_link_does_not_abort_the_run():
+    """Each metadata read takes over 7 s, while partitions are reassigned every 10 s (MOVES).
+
+    The cluster is slow to query but healthy, so the run must finish.
+    """
     world, result = roll(
         "KRaft",
         brokers=6,
@@ -92,7 +103,7 @@ def test_blips_elsewhere_do_not_extend_the_wait_for_a_stuck_replica():
 
     world, result = restart_broker_1(partitions_at)
 
-    assert result.exit_code == 3
+    assert result.exit_code == ExitStatus.REFUSED
     assert result.at - world.began < 700
 
 
@@ -137,7 +148,7 @@ def test_long_catch_up_hits_the_time_limit_if_the_lag_cannot_be_read():
     world = World(replace(WORLDS["KRaft"], brokers=(BROKER,) * 4, background_load=load))
     world.registry.client.log_offsets = lambda *_args, **_kwargs: {}
 
-    assert world.run().exit_code == 4
+    assert world.run().exit_code == ExitStatus.ENDED_EARLY
     assert len(world.stops) == 1
 
 
@@ -165,6 +176,11 @@ def test_all_brokers_of_a_flapping_partition_are_restarted(cluster_kind, option)
 
 @each_cluster_kind
 def test_stops_that_rely_on_a_flapping_replica_get_one_warning(cluster_kind):
+    """One replica keeps dropping out of the ISR, and --isr-grace lets the roll continue.
+
+    A dropout while another broker is down would put the partition under min ISR. The run warns
+    about that risk once, not at each stop.
+    """
     world, result = roll(cluster_kind, brokers=3, load=FLAPPING, isr_grace_s=60.0)
 
     assert result.exit_code == 0
@@ -193,7 +209,7 @@ def test_a_broker_that_keeps_dropping_out_loses_its_grace(flapping_id, period_s,
 
     assert len(world.stops) == expected_stops
     if expected_stops == 0:
-        assert result.exit_code == 3
+        assert result.exit_code == ExitStatus.REFUSED
 
 
 def test_an_accepted_replica_that_drops_out_before_its_stop_is_not_waited_for():
@@ -212,7 +228,11 @@ def test_an_accepted_replica_that_drops_out_before_its_stop_is_not_waited_for():
 
 
 def test_isr_grace_applies_if_only_the_under_replicated_count_is_known():
-    """Without a usable listener, the tool has only the metrics, which list no partitions."""
+    """A replica briefly leaves the ISR once a minute, and the tool can read only the metrics.
+
+    The metrics count under-replicated partitions without naming them. --isr-grace must still let
+    the roll finish, and each stop must come at a moment when that replica is in sync.
+    """
     schedule = replace(WORLDS["ZooKeeper with JMXProxy"], has_usable_listener=False, plan_size=2)
     schedule = replace(schedule, brokers=(BROKER,) * 4, background_load=FLAPPING, isr_grace_s=60.0)
     world = World(schedule)
@@ -231,7 +251,11 @@ def test_isr_grace_applies_if_only_the_under_replicated_count_is_known():
 def test_isr_grace_covers_only_a_brief_and_harmless_dropout(
     lagging_indexes, duration_s, is_unhealthy
 ):
-    """Broker 1 (index 0) is the restarted one. Partitions have three replicas and min ISR 2."""
+    """After broker 1 (index 0) has recovered from its restart, some brokers drop out of the ISR.
+
+    --isr-grace 30s tolerates that unless the dropout lasts over 30 s, affects the broker that was
+    just restarted, or leaves a partition with only one of its three replicas (min ISR is 2).
+    """
     faults = tuple(
         Fault(
             FaultKind.OUT_OF_SYNC,
@@ -269,9 +293,16 @@ def test_a_stop_waits_for_a_blip_on_its_partitions_without_a_new_streak():
 
 
 def test_stop_waits_for_a_partition_in_grace_although_min_isr_allows_it():
+    """Broker 2 is out of the ISR from 5 s before broker 1's stop is due until 20 s after.
+
+    --isr-grace treats the cluster as healthy, and min ISR 1 would allow the stop. The stop must
+    still wait for broker 2, because it would leave only one replica in sync.
+    """
+
     class WithDefaultMinIsr(BackgroundPartition):
         min_in_sync = 1
 
+    # A run without the dropout shows when the stop is due.
     baseline, _ = restart_broker_1(lambda _elapsed_s: [])
     stop_due_s = baseline.stops[0].at - baseline.created
 
@@ -323,7 +354,7 @@ def test_stop_that_does_not_reach_the_host_is_retried_until_the_time_limit():
     failing_world = World(schedule)
     failing_world.machines[0].refused_stops = FOREVER
     result = failing_world.run()
-    assert result.exit_code == 3
+    assert result.exit_code == ExitStatus.REFUSED
     assert 600 <= result.at - failing_world.began < 660
 
 

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from kafka_rolling_restart.errors import ExitStatus
 from kafka_rolling_restart.model.progress import Progress, Step
 from tests.properties.invariants import INVARIANTS, SimulatedRun
 from tests.simulation.schedule import (
@@ -103,14 +104,22 @@ def test_closed_terminal_is_not_treated_as_an_answer(
 
 
 def test_run_does_not_pause_for_a_stop_outside_the_window() -> None:
+    """The 5000 s pause after the first broker would outlast the 60 s maintenance window.
+
+    No further stop could follow, so the run stops early instead of sitting out the pause.
+    """
     run = run_and_check_invariants(Operator(window_s=60.0, pause_s=5000.0))
 
-    assert run.result.exit_code == 4
+    assert run.result.exit_code == ExitStatus.ENDED_EARLY
     assert run.result.at - run.world.began < 100
 
 
 def test_outage_during_the_canary_prompt_requires_a_full_streak() -> None:
-    # The first check after the prompt falls within the 30 s for which a broker is frozen.
+    """The operator takes 1000 s to confirm the canary, and broker 3 is frozen when the reply comes.
+
+    After the freeze, the next stop needs a whole new series of healthy checks (STREAK_S).
+    """
+    # The prompt follows the restart and 20 s of checks, so the reply comes after 1020 to 1050 s.
     freeze = Fault(
         kind=FaultKind.FREEZES, node_index=2, after_stop=1, delay_s=1020.0, duration_s=30.0
     )
@@ -128,6 +137,10 @@ def test_outage_during_the_canary_prompt_requires_a_full_streak() -> None:
     "operator", [Operator(pause_s=1800.0), Operator(canary=1, reply_delay_s=1800.0)]
 )
 def test_a_broker_that_dies_in_a_pause_is_reported_at_once(operator: Operator) -> None:
+    """Broker 1 crashes during a 30-minute pause, or an equally long wait at the canary prompt.
+
+    The run must keep monitoring the cluster, and warn once within 30 s of the crash.
+    """
     crash = Fault(FaultKind.CRASHES, node_index=0, after_stop=1, delay_s=420.0)
     world = World(
         replace(
@@ -147,7 +160,7 @@ def test_a_broker_that_dies_in_a_pause_is_reported_at_once(operator: Operator) -
     world.run()
 
     assert len(warning_times_s) == 1
-    assert 420 < warning_times_s[0] < 450
+    assert crash.delay_s < warning_times_s[0] < crash.delay_s + 30
 
 
 def test_broker_with_broken_metrics_is_not_reported_as_down() -> None:
@@ -165,6 +178,10 @@ def test_broker_with_broken_metrics_is_not_reported_as_down() -> None:
 
 
 def test_crashed_broker_is_reported_as_down_although_zookeeper_becomes_unreachable() -> None:
+    """The restarted broker 1 crashes, and 25 s later the tool loses its connection to ZooKeeper.
+
+    The run can no longer query the broker's state at the end, so it must remember the crash.
+    """
     crash = Fault(FaultKind.CRASHES, node_index=0, after_stop=2, delay_s=5.0)
     zookeeper_outage = Fault(
         FaultKind.REGISTRY_UNREACHABLE,
@@ -178,18 +195,24 @@ def test_crashed_broker_is_reported_as_down_although_zookeeper_becomes_unreachab
         replace(THREE_BROKERS, unhealthy_time_limit_s=60.0, faults=(crash, zookeeper_outage))
     )
 
-    assert run.result.exit_code == 5  # a broker may be down
+    assert run.result.exit_code == ExitStatus.BROKER_DOWN
 
 
 def test_failed_broker_is_still_reported_after_the_network_is_lost() -> None:
-    """Broker 3, restarted last, may be down too. Broker 2 was healthy after its restart."""
+    """Brokers 1 to 3 of five are restarted. Then broker 1 fails, and later the network is lost.
+
+    No broker responds at the end, so the summary must rely on what the run saw earlier. Broker 1
+    may be down because it failed first. Broker 3 may be down because the cluster was never
+    confirmed healthy after its restart. Broker 2 passed its health checks, so it is listed as
+    restarted.
+    """
     freeze_after_third_stop = partial(Fault, FaultKind.FREEZES, after_stop=3)
-    # Broker 1 fails first. Then all other brokers freeze, which simulates the lost network.
-    faults = [
+    broker_1_failure = freeze_after_third_stop(node_index=0, delay_s=8.0, duration_s=5000.0)
+    # To the tool, freezing brokers 2 to 5 as well looks like a lost network.
+    network_loss = [
         freeze_after_third_stop(node_index=index, delay_s=60.0, duration_s=2000.0)
         for index in range(1, 5)
     ]
-    faults.append(freeze_after_third_stop(node_index=0, delay_s=8.0, duration_s=5000.0))
     schedule = replace(
         THREE_BROKERS,
         brokers=(BrokerBehaviour(),) * 5,
@@ -198,7 +221,7 @@ def test_failed_broker_is_still_reported_after_the_network_is_lost() -> None:
         replication_factor=3,
     )
 
-    run = SimulatedRun(replace(schedule, check_count=2, faults=tuple(faults)))
+    run = SimulatedRun(replace(schedule, check_count=2, faults=(*network_loss, broker_1_failure)))
 
     assert (
         "restarted: broker 2; may be DOWN: broker 1, broker 3; not restarted: " in run.world.output
@@ -218,6 +241,10 @@ def test_pause_lasts_the_configured_time(pause_s: float) -> None:
 
 
 def test_stop_after_a_pause_needs_a_recent_check_despite_a_long_interval() -> None:
+    """Health checks are 60 s apart, so no regular check falls within the 50 s pause.
+
+    The check from before the pause is stale by then. Each stop needs one that is at most 20 s old.
+    """
     run = run_and_check_invariants(
         Operator(pause_s=50.0), replace(THREE_BROKERS, check_interval_s=60.0, check_count=2)
     )

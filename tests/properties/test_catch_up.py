@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from kafka_rolling_restart.errors import ExitStatus
 from tests.simulation.background_load import BackgroundPartition
 from tests.simulation.busy import BROKER, WORLDS
 from tests.simulation.cli_world import CliWorld
@@ -62,7 +63,7 @@ def test_the_wait_is_not_extended_after_the_maintenance_window():
 
     result = world.run()
 
-    assert result.exit_code == 4
+    assert result.exit_code == ExitStatus.ENDED_EARLY
     assert 600 < result.at - world.began < 600 + TIME_LIMIT_S + 15
     (final_error,) = errors_with(world, "cluster-not-healthy")
     assert "--until" in final_error
@@ -109,7 +110,7 @@ def test_final_error_blames_a_leftover_throttle_only_if_its_topic_lags(topic, is
     world = lagging_world(lag_after=lambda seconds: 1000 + 100 * seconds)
     world.registry.client.throttled = {topic: (FOLLOWER_THROTTLE,)}
 
-    assert world.run().exit_code == 4
+    assert world.run().exit_code == ExitStatus.ENDED_EARLY
     (final_error,) = errors_with(world, "cluster-not-healthy")
     assert "falling behind" in final_error
     assert ("--delete-config" in final_error) is is_the_cause
@@ -125,7 +126,7 @@ def test_refusal_for_a_growing_lag_suggests_accept_out_of_sync():
         BackgroundPartition("big", assigned=(1, 2, 3), out_of_sync=(3,), lag=round(100 * now))
     ]
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     (final_error,) = errors_with(world, "cluster-not-healthy")
     assert "falling behind" in final_error
     assert "--accept-out-of-sync" in final_error
@@ -133,6 +134,11 @@ def test_refusal_for_a_growing_lag_suggests_accept_out_of_sync():
 
 @pytest.mark.parametrize(("broker_id", "expected_count"), [("1", 1), ("4", 0)])
 def test_the_plan_lists_leftover_throttles_on_the_topics_of_its_brokers(broker_id, expected_count):
+    """The topic "big", on brokers 1 to 3, has a leftover replication throttle.
+
+    The throttle could slow broker 1's catch-up, so that plan shows how to remove it. Broker 4 has
+    no replica of the topic, so its plan does not mention the throttle.
+    """
     world = CliWorld(replace(WORLDS["KRaft"], brokers=(BROKER,) * 4))
     world.background.at = lambda _now: [BackgroundPartition("big", assigned=(1, 2, 3))]
     world.registry.client.throttled = {"big": (FOLLOWER_THROTTLE,)}

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kafka_rolling_restart.errors import Refused, RegistryDenied, RegistryUnavailable
+from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.model.traffic import ClientTraffic
@@ -52,7 +52,7 @@ def has_reported(world, code):
 
 
 def assert_stalled(world, result):
-    assert result.exit_code == 4
+    assert result.exit_code == ExitStatus.ENDED_EARLY
     assert world.ending.code == CLIENTS_STALLED
 
 
@@ -74,6 +74,7 @@ def test_lockout_never_reaches_a_second_broker(cluster_kind, overrides):
 
 @each_cluster_kind
 def test_lockout_of_a_later_broker_stops_the_roll_there(cluster_kind):
+    """Only broker 2 rejects clients after its restart, so the roll aborts before broker 3."""
     world = make_world(cluster_kind, locked_out=(2,))
 
     assert_stalled(world, world.run())
@@ -84,7 +85,11 @@ def test_lockout_of_a_later_broker_stops_the_roll_there(cluster_kind):
 
 @each_cluster_kind
 def test_without_elections_a_lockout_stops_at_most_one_broker_later(cluster_kind):
-    """A lockout shows only once the broker leads again, and Kafka rebalances every 300 s."""
+    """Each broker rejects clients after its restart, and the tool elects no leaders.
+
+    Clients stall only once Kafka's own rebalance, every 300 s, makes broker 1 a leader again. By
+    then the run may have stopped broker 2, but no further broker.
+    """
     world = make_world(cluster_kind, locked_out=ALL_BROKERS, elects_leaders=False)
 
     assert_stalled(world, world.run())
@@ -93,6 +98,7 @@ def test_without_elections_a_lockout_stops_at_most_one_broker_later(cluster_kind
 
 
 def test_lockout_goes_unnoticed_without_watch_clients():
+    """Each broker rejects clients after its restart, which health checks alone do not detect."""
     world = make_world("KRaft", locked_out=ALL_BROKERS, watch_clients=False, plan_size=2)
 
     assert world.run().exit_code == 0
@@ -117,7 +123,8 @@ def test_healthy_roll_warns_only_about_a_broker_without_client_traffic(
 
 
 @each_cluster_kind
-def test_good_roll_of_a_busy_cluster_is_not_held(cluster_kind):
+def test_busy_cluster_is_not_mistaken_for_stalled_clients(cluster_kind):
+    """The cluster has reassignments, brief ISR dropouts and GC pauses, but rejects no client."""
     world = make_world(cluster_kind, background_load=MIX, isr_grace_s=60.0, plan_size=1)
 
     assert world.run().exit_code == 0
@@ -153,7 +160,11 @@ def test_simulated_offsets_take_round_trips_and_need_a_running_broker(is_paused)
 
 
 @pytest.mark.parametrize("seed", [1, 3])
-def test_good_roll_under_a_mixed_workload_is_not_held(seed):
+def test_mixed_workload_is_not_mistaken_for_stalled_clients(seed):
+    """Three brokers are restarted with --watch-clients, under a random mix of applications.
+
+    No broker rejects clients, so the applications' own pauses must not be reported as a stall.
+    """
     world, result = holds.roll(seed, brokers=3)
 
     assert result.exit_code == 0
@@ -161,6 +172,10 @@ def test_good_roll_under_a_mixed_workload_is_not_held(seed):
 
 
 def test_lagging_consumer_group_causes_no_hold_and_no_warning():
+    """A consumer group is far behind, and reads only one of its partitions each minute.
+
+    Its offsets on the other partitions stand still, which must not be blamed on a restart.
+    """
     world = make_world("KRaft", plan_size=2)
     group = world.clients.add_group("backfill", topic="orders", commit_s=5)
     group.work = lagging(group, world.clients.topics["orders"])
@@ -170,9 +185,12 @@ def test_lagging_consumer_group_causes_no_hold_and_no_warning():
 
 
 def test_a_few_records_on_the_restarted_leader_are_treated_as_resumed_traffic():
-    """If the three records were ignored, the run would warn about stalled or missing writes."""
+    """After its restart, broker 1 at first receives only one burst of three records per partition.
+
+    That is far below the usual rate, but shows that clients can reach it, so nothing is reported.
+    """
     world = make_world("KRaft", plan_size=1)
-    world.clients._producers = ()
+    world.clients._producers = ()  # remove the default producers
     logs = [log for topic in ("a", "b") for log in world.clients.add_topic(topic, partitions=4)]
     became_leader_at = None
 
@@ -234,6 +252,10 @@ def test_without_elections_the_broker_that_locks_consumers_out_is_blamed(seed):
 def test_watch_clients_elects_leaders_only_if_auto_rebalance_is_enabled(
     auto_rebalance, expects_elections
 ):
+    """The user passes --watch-clients but no option about elections (``elects_leaders=None``).
+
+    The tool then elects preferred leaders only if Kafka would eventually do so itself.
+    """
     world = make_world("KRaft", elects_leaders=None, plan_size=1)
     world.settings_of = lambda _server: {"auto.leader.rebalance.enable": auto_rebalance}
 
@@ -242,6 +264,11 @@ def test_watch_clients_elects_leaders_only_if_auto_rebalance_is_enabled(
 
 
 def test_unreadable_rebalance_setting_implies_no_election():
+    """The user passes no option about elections (``elects_leaders=None``).
+
+    The tool would follow auto.leader.rebalance.enable, but is not allowed to read it. It therefore
+    elects no leaders, and warns even with --quiet.
+    """
     world = make_world("KRaft", elects_leaders=None, plan_size=1)
     world.registry.running_settings = raising(RegistryDenied("an ACL is missing"))
 
@@ -271,9 +298,11 @@ def test_brokers_without_any_writes_cause_a_warning_even_with_quiet():
 def test_signal_before_clients_return_warns_and_keeps_the_broker_in_the_resume_command(
     after_stop_s, is_recorded
 ):
-    """The signal arrives while broker 1 is down, has just become a leader, or has led a while.
+    """Broker 1 rejects clients after its restart, and SIGTERM arrives before they return.
 
-    Only in the last case have writes been missing long enough (15 s) to record a lockout.
+    The broker is still down 2 s after its stop, has just become a leader at 70 s, and has led for a
+    while at 90 s. Only then have writes been missing for the 15 s that it takes to record a lockout
+    in the recovery marker.
     """
     world = make_world(
         "KRaft", locked_out=ALL_BROKERS, signals=(Signal(after_stop=1, delay_s=after_stop_s),)
@@ -319,9 +348,10 @@ def lock_consumers_out_of_broker_1(world):
 def test_signal_records_an_undecided_stall_although_writes_were_seen(
     set_up_clients, locked_out, after_stop_s
 ):
-    """Some clients still write through broker 1, but others have stalled since its restart.
+    """Some clients stall after broker 1's restart, while others still write through it.
 
-    At the signal, the stall is "undecided": it is still too short to hold the roll.
+    SIGTERM arrives while the stall is "undecided", that is, too short to block the next stop. The
+    run must still record the stall in the recovery marker, so that the next run checks it.
     """
     world = make_world(
         "KRaft", locked_out=locked_out, signals=(Signal(after_stop=1, delay_s=after_stop_s),)
@@ -331,7 +361,7 @@ def test_signal_records_an_undecided_stall_although_writes_were_seen(
     exit_code, _ = world.run_quietly()
 
     assert exit_code == 143
-    assert not world.roll.clients.holds
+    assert not world.roll.clients.holds  # nothing blocks the next stop yet
     assert "It is recorded" in world.console.lines[0]
     assert [lockout.node.id for lockout in read(world.registry.read_marker())] == [1]
     assert client_traffic(world)[0] is ClientTraffic.STALLED
@@ -339,7 +369,10 @@ def test_signal_records_an_undecided_stall_although_writes_were_seen(
 
 
 def test_hold_is_printed_with_quiet_and_the_final_message_gives_the_stop_command():
-    """By the time of the signal, broker 1's clients have stalled long enough to hold the roll."""
+    """Broker 1 rejects clients for long enough to block the next stop. Then SIGTERM arrives.
+
+    Even with --quiet, the run reports why it was waiting, and how to stop the faulty broker.
+    """
     world = make_world(
         "KRaft", locked_out=ALL_BROKERS, signals=(Signal(after_stop=1, delay_s=130.0),)
     )
@@ -347,7 +380,7 @@ def test_hold_is_printed_with_quiet_and_the_final_message_gives_the_stop_command
     exit_code, _ = world.run_quietly()
 
     assert exit_code == 143
-    assert world.roll.clients.holds
+    assert world.roll.clients.holds  # the stall is blocking the next stop
     assert "The next stop is held" in world.console.lines[0]  # before the line about the signal
     assert world.hosts[0].stop_by_hand in world.ending.message
 
@@ -406,7 +439,7 @@ def test_lockout_is_recorded_and_the_resume_command_includes_its_broker():
     assert lockout.topics[0] == "orders"
     assert lockout.usual_rates[0] > 0
     assert world.ending.commands == ("resume 2,3,4",)
-    assert result.exit_code == 4
+    assert result.exit_code == ExitStatus.ENDED_EARLY
 
 
 def world_with_lockout_of_broker_2(
@@ -451,16 +484,23 @@ def test_later_run_stops_only_the_stalled_broker(groups):
 
 
 def test_later_run_without_the_stalled_broker_stops_none():
+    """An earlier run recorded that broker 2 rejects clients, and it still does.
+
+    Restarting brokers 3 and 4 cannot fix that and could spread the problem, so the run is refused.
+    """
     world = world_with_lockout_of_broker_2(is_fixed=False, plan=(3, 4))
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     assert world.ending.code == CLIENTS_STALLED
     assert world.stopped_ids == []
 
 
 @pytest.mark.parametrize("groups", [(), ("shipping", "analytics")], ids=["topics", "groups"])
 def test_later_run_finishes_after_the_fix_and_clears_the_record(groups):
-    """The stalled broker 2 is moved to the front of the plan."""
+    """An earlier run recorded stalled topics or consumer groups on broker 2, which is now fixed.
+
+    This run restarts broker 2 first, sees the clients return, and clears the recovery marker.
+    """
     world = world_with_lockout_of_broker_2(is_fixed=True, plan=(1, 2), groups=groups)
 
     assert world.run().exit_code == 0
@@ -495,6 +535,11 @@ def test_ignored_lockout_is_kept_unless_the_roll_finishes(plan, is_kept):
 
 
 def test_trickle_of_writes_does_not_end_a_recorded_lockout():
+    """An earlier run recorded that 100 writes per second to "ledger" stalled on broker 2.
+
+    The broker accepts clients again, but only 2% of the writes are back, so broker 3 is not
+    stopped.
+    """
     world = world_with_lockout_of_broker_2(
         is_fixed=True, plan=(3,), topics=("ledger",), usual_rates=(100.0,)
     )
@@ -507,11 +552,15 @@ def test_trickle_of_writes_does_not_end_a_recorded_lockout():
 
     world.clients.add_producer(SimpleNamespace(work=work))
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     assert world.stopped_ids == []
 
 
 def test_empty_plan_neither_waits_for_a_lockout_nor_clears_it():
+    """An earlier run recorded that broker 2 rejects clients, and it still does.
+
+    A run with nothing to restart succeeds, and leaves the record for the next run.
+    """
     world = world_with_lockout_of_broker_2(is_fixed=False, plan=())
 
     assert world.run().exit_code == 0
@@ -519,13 +568,17 @@ def test_empty_plan_neither_waits_for_a_lockout_nor_clears_it():
 
 
 def test_stalled_broker_that_leads_nothing_is_not_blamed_again():
-    """Broker 1 leads the only partition of the stalled topic, so no write can reach broker 2."""
+    """An earlier run recorded that writes to "ledger" stalled on broker 2, which is now fixed.
+
+    Broker 1 leads the topic's only partition, so no write can confirm the fix. The run is refused,
+    and suggests an election or ignoring the topic instead of stopping broker 2.
+    """
     world = world_with_lockout_of_broker_2(is_fixed=True, plan=(3,), topics=("ledger",))
     (log,) = world.clients.add_topic("ledger", partitions=1)
     log.replicas = (1, 2)
     log.leader = 1
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     message = world.ending.message
     assert "--elect-preferred-leaders" in message
     assert "--ignore-clients=ledger" in message
@@ -562,12 +615,17 @@ def test_lockout_is_cleared_at_once_if_its_topic_group_or_broker_is_gone(lockout
     ("request_name", "groups"), [("leaders", ()), ("high_watermarks", ()), ("committed", ("a",))]
 )
 def test_unreadable_offsets_are_not_blamed_on_the_broker(request_name, groups):
+    """An earlier run recorded that broker 2 rejects clients, and the broker has since been fixed.
+
+    One of the requests that would confirm the fix times out. The run is refused and keeps the
+    record, but gives the unreadable offsets as the reason.
+    """
     world = world_with_lockout_of_broker_2(is_fixed=True, plan=(3,), groups=groups)
     source = world.registry.offset_source()
     setattr(source, request_name, raising(RegistryUnavailable("timed out")))
     world.registry.offset_source = lambda: source
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     assert world.roll.marker.lockouts
     assert "offsets of that traffic are unreadable" in world.ending.message
 
@@ -576,7 +634,7 @@ def test_deleted_topic_does_not_end_the_lockout_of_the_others():
     """The topic "deleted" does not exist, but "orders" does, and its clients are still stalled."""
     world = world_with_lockout_of_broker_2(is_fixed=False, plan=(3,), topics=("deleted", "orders"))
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     assert world.stopped_ids == []
     assert world.roll.marker.lockouts
 
@@ -593,7 +651,7 @@ def test_lockout_is_kept_while_its_broker_is_stopped():
 
     world.registry.observe = observe_broker_2_as_absent
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     assert world.roll.marker.lockouts
 
 
@@ -627,14 +685,18 @@ def test_missing_describe_acl_on_a_group_is_reported_without_waiting():
 
     result = world.run()
 
-    assert result.exit_code == 3
+    assert result.exit_code == ExitStatus.REFUSED
     assert result.at - world.began < world.roll.rule.streak_s + 60
     assert "Describe ACL" in world.ending.message
 
 
-def test_lockout_holds_a_run_that_cannot_read_offsets():
+def test_recorded_lockout_blocks_a_run_that_cannot_read_offsets():
+    """An earlier run recorded that broker 2 rejects clients, and the broker has since been fixed.
+
+    Without offsets, this run cannot see that the clients are back, so it must not stop broker 3.
+    """
     world = world_with_lockout_of_broker_2(is_fixed=True, plan=(3,))
     world.registry.offset_source = lambda: None
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     assert world.stopped_ids == []

@@ -30,8 +30,12 @@ from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS, SIX_BROKERS_TH
 
 
 def test_stop_does_not_rely_on_a_broker_that_has_just_died() -> None:
-    """For 9 s, a dead broker remains a member and its replicas remain in the ISR."""
+    """Broker 3 crashes 3 s before broker 2's stop is due, so broker 2 must not be stopped.
+
+    The metadata does not show the crash yet: a dead broker stays registered and in the ISR for 9 s.
+    """
     schedule = Schedule(brokers=(BrokerBehaviour(process_search_s=5.0),) * 3, registry=KRAFT)
+    # A run without faults shows when the second stop is due.
     first_stop, second_stop, _ = SimulatedRun(schedule).world.stops
     just_before_second_stop_s = second_stop.at - first_stop.at - 3.0
     crash = Fault(FaultKind.CRASHES, node_index=2, after_stop=1, delay_s=just_before_second_stop_s)
@@ -107,7 +111,12 @@ def test_two_voters_in_one_batch_are_not_stopped_together() -> None:
 
 
 def test_controller_of_a_batch_is_not_stopped_after_its_partitions_lose_a_replica() -> None:
-    """Broker 6 is not a voter, so the quorum check does not catch its failure."""
+    """The last batch is broker 4 and then broker 1, the active controller.
+
+    Broker 6 crashes right after broker 4's stop, which is the fifth. It shares partitions with
+    broker 1, so broker 1 must stay up. Broker 6 is not a voter, so only the ISR check can catch
+    this.
+    """
     crash = Fault(FaultKind.CRASHES, node_index=5, after_stop=5, delay_s=0.1)
 
     run = SimulatedRun(replace(SIX_BROKERS_THREE_VOTERS, faults=(crash,)))
@@ -180,13 +189,18 @@ def test_externally_stopped_broker_leaves_its_batch_and_the_rest_wait_for_it(
 
 
 def test_controller_at_the_time_of_the_stop_is_stopped_last() -> None:
-    """The controller moves from broker 1 to broker 2 while the run is paused before a stop."""
+    """Brokers 1 and 2 form a batch, and the run is paused just before it stops them.
+
+    During the pause, the controller moves from broker 1 to broker 2, which must reverse the order.
+    """
     schedule = replace(FOUR_BROKERS_IN_PAIRS, marker_write_s=2.0)
     baseline = SimulatedRun(schedule).world
 
+    # Without the election, the controller is broker 1.
     assert baseline.stopped_ids[:2] == [2, 1]
 
     first_stop_s = baseline.stops[0].at - baseline.began
+    # Each key press is (stops so far, seconds), so these times run from the start of the run.
     pause_and_resume = ((0, first_stop_s - 1.0), (0, first_stop_s + 20.0))
     world = World(replace(schedule, operator=Operator(pause_key_presses=pause_and_resume)))
 
@@ -200,6 +214,10 @@ def test_controller_at_the_time_of_the_stop_is_stopped_last() -> None:
 
 
 def test_stuck_broker_is_restarted_first_even_after_tasks_ran_for_another() -> None:
+    """Broker 3 gets stuck out of the ISR when the run is already preparing to stop broker 1.
+
+    Only a restart brings broker 3 back in sync, so the run must move it to the front of the plan.
+    """
     schedule = replace(
         FOUR_BROKERS_IN_PAIRS,
         registry=KRAFT,

@@ -94,6 +94,7 @@ def shrink(
 @settings(simulation_settings, max_examples=EXAMPLES or DEFAULT_EXAMPLES)
 @given(BENIGN_SCHEDULES)
 def test_one_signal_leaves_no_broker_down_if_start_commands_work(schedule: Schedule) -> None:
+    """One SIGTERM arrives at a random moment. Brokers may be slow, but nothing else fails."""
     run = SimulatedRun(schedule)
     assert run.result.eventually_up == {server.id for server in run.world.servers}
 

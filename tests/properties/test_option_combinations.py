@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from kafka_rolling_restart.errors import Refused
+from kafka_rolling_restart.errors import ExitStatus, Refused
 from kafka_rolling_restart.roll import preflight
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.quorum import Controllers
@@ -89,7 +89,7 @@ def test_batches_follow_the_canary_in_the_same_or_a_resumed_run() -> None:
 
     # A run that cannot prompt stops after the canary, and the resume command continues.
     unattended_world = CliWorld(replace(SIX_BROKERS, operator=Operator(confirms=None)))
-    assert unattended_world.run_cli(*arguments).exit_code == 4
+    assert unattended_world.run_cli(*arguments).exit_code == ExitStatus.ENDED_EARLY
     assert unattended_world.stopped_batches() == [[1]]
     assert unattended_world.run_resume_command().exit_code == 0
     assert unattended_world.stopped_batches() == [[2, 5], [3, 6], [4]]
@@ -114,11 +114,14 @@ def test_resume_command_keeps_the_batch_order_and_restarts_no_broker_twice() -> 
 
 
 def test_resumed_run_continues_in_batches_after_a_failed_start() -> None:
-    """The batches are the racks {1, 4}, {2, 5} and {3, 6}. Broker 4 fails to start."""
+    """The batches are the racks {1, 4}, {2, 5} and {3, 6}. Broker 4 fails to start.
+
+    Once the operator has started it, the resume command restarts the two remaining batches.
+    """
     behaviours = (*SIX_BROKERS.brokers[:3], NEVER_STARTS, *SIX_BROKERS.brokers[4:])
     world = CliWorld(replace(SIX_BROKERS, brokers=behaviours))
 
-    assert world.run_cli(*MAX_UNAVAILABLE_2).exit_code == 5
+    assert world.run_cli(*MAX_UNAVAILABLE_2).exit_code == ExitStatus.BROKER_DOWN
     assert world.stopped_batches() == [[1, 4]]
     world.restart_by_hand(4)
     assert world.run_resume_command().exit_code == 0
@@ -192,7 +195,11 @@ def test_unreachable_host_is_reported_in_the_plan_with_and_without_metrics(
     "lock_holder", ["", "ann on here, pid 7"], ids=["lock expired", "lock held"]
 )
 def test_run_is_refused_while_the_stop_command_of_a_killed_run_is_running(lock_holder: str) -> None:
-    """The killed run's lock may still exist during the preflight of a run for another broker."""
+    """A run is killed while its very slow stop command for broker 1 keeps running on the host.
+
+    Broker 1 may still go down, so a second run must not stop broker 2. The refusal must give that
+    reason, whether or not the killed run's lock has expired.
+    """
     slow_stop = BrokerBehaviour(stop=CommandBehaviour(effect_after_s=735.0, exits_after_s=740.0))
     kill = Signal(after_stop=1, delay_s=5.0, kill=True)
     behaviours = (slow_stop, *SIX_BROKERS.brokers[1:])
@@ -238,7 +245,10 @@ def test_a_completed_upgrade_is_not_repeated_for_a_neighbour_that_was_stopped_ag
         replace(SIX_BROKERS, brokers=behaviours, nodes_on_first_host=2, post_stop=upgrade)
     )
 
-    assert world.run_cli("--while-stopped", "upgrade", *PER_NODE_COMMANDS).exit_code == 4
+    assert (
+        world.run_cli("--while-stopped", "upgrade", *PER_NODE_COMMANDS).exit_code
+        == ExitStatus.ENDED_EARLY
+    )
     assert world.console.lines[-1].endswith("--broker-ids 3-6\n")
 
 

@@ -37,6 +37,10 @@ def schedule_with_blocked_report_write(pause_s: float) -> Schedule:
 
 @each_long_pause
 def test_all_invariants_hold_after_a_long_pause(pause_s: float) -> None:
+    """A report write blocks the run for ``pause_s`` before the stop.
+
+    The tool handles that correctly, so no invariant may raise a false alarm.
+    """
     run = SimulatedRun(schedule_with_blocked_report_write(pause_s))
 
     assert run.result.exit_code == 0
@@ -49,6 +53,10 @@ def test_all_invariants_hold_after_a_long_pause(pause_s: float) -> None:
 def test_stop_on_a_stale_check_violates_an_invariant_even_after_a_long_pause(
     pause_s: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """A report write blocks the run for ``pause_s``, so its last health check becomes stale.
+
+    The invariant must catch a tool that then stops the broker without checking again.
+    """
     # Simulate a faulty tool that never repeats a stale health check.
     monkeypatch.setattr(run_checks, "renew_health", lambda *_arguments: False)
 
@@ -86,6 +94,10 @@ def test_abort_is_not_allowed_after_an_external_start_that_launches_nothing(star
 
 
 def test_external_start_during_a_task_is_outside_interference() -> None:
+    """A task keeps broker 1 down for 100 s, and another user starts the broker halfway through.
+
+    The invariants must classify that as interference, which allows a run to abort.
+    """
     start = Fault(FaultKind.STARTED_EXTERNALLY, node_index=0, after_stop=1, delay_s=50.0)
 
     run = run_with_external_start(start)

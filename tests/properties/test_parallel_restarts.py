@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from kafka_rolling_restart.errors import ExitStatus
 from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.task import Tasks
@@ -50,7 +51,7 @@ def test_a_post_start_task_that_fails_for_one_broker_is_run_for_the_others(
     )
     world.tasks = Tasks(post_start=[Undrain()])
 
-    assert world.run().exit_code == 4
+    assert world.run().exit_code == ExitStatus.ENDED_EARLY
     assert completed_hosts == expected_hosts
     assert f"resume {resume_ids}" in world.console.lines[-1]
     assert all(f"does not know {host} [task-failed]" in world.output for host in failing_hosts)
@@ -76,7 +77,7 @@ def test_failed_start_aborts_the_roll_without_delaying_its_batch() -> None:
         )
     )
 
-    assert run.result.exit_code == 5
+    assert run.result.exit_code == ExitStatus.BROKER_DOWN
     assert "[stopped-another-node]" not in run.world.output
     assert stopped_batches(run) == [[1, 2]]
     report = run.world.report_file.on_disk
@@ -102,7 +103,7 @@ def test_every_down_broker_is_listed_with_a_command() -> None:
 
     ending = run.world.ending
 
-    assert run.result.exit_code == 5
+    assert run.result.exit_code == ExitStatus.BROKER_DOWN
     assert "broker 1 (n1), broker 2 (n2) may be DOWN" in ending.message
     assert ending.commands == tuple(host.status_by_hand for host in run.world.hosts[:2])
 
@@ -153,7 +154,10 @@ def test_controller_waits_only_a_few_seconds_for_a_slow_batch() -> None:
 
 
 def test_controller_left_alone_in_its_batch_is_stopped_without_waiting() -> None:
-    """Broker 2, the controller's partner, is skipped. The lock is checked right before a batch."""
+    """Another user restarts broker 2, so only the controller remains in the first batch.
+
+    The controller normally waits for the rest of its batch to leave, but has no reason to here.
+    """
     external_restart = Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=1)
 
     run = SimulatedRun(replace(FOUR_BROKERS_IN_PAIRS, faults=(external_restart,)))
@@ -161,6 +165,7 @@ def test_controller_left_alone_in_its_batch_is_stopped_without_waiting() -> None
     first_stop = run.world.stops[0]
 
     assert first_stop.server.id == CONTROLLER_ID
+    # The lock is confirmed right before a batch, so any wait would show in this interval.
     assert first_stop.at - first_stop.lock_confirmed_at < 1.0
 
 
@@ -206,7 +211,7 @@ def test_unstopped_controller_is_not_reported_down_after_a_second_signal() -> No
         )
     )
 
-    assert run.result.exit_code == 5
+    assert run.result.exit_code == ExitStatus.BROKER_DOWN
     assert run.world.stopped_ids == [2]
     assert "broker 1" not in run.world.ending.message
 
@@ -216,7 +221,7 @@ def test_the_controller_of_a_batch_is_not_stopped_once_the_stop_of_another_has_f
     world = World(FOUR_BROKERS_IN_PAIRS)
     refuse_stops(world, broker_id=2, times=99)
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     assert world.stops == []
     assert world.ending.commands == ("resume 1,2,3,4",)
 
@@ -251,6 +256,10 @@ class TaskThatHangsOnBroker1:
 
 
 def test_hanging_task_does_not_keep_the_rest_of_its_batch_down() -> None:
+    """Brokers 1 and 2 are stopped together, and broker 1's post-stop task takes 50,000 s.
+
+    Broker 2's task returns at once, so broker 2 must be started without waiting for broker 1.
+    """
     world = World(FOUR_BROKERS_IN_PAIRS)
     world.tasks = Tasks(post_stop=[TaskThatHangsOnBroker1(world)])
 
@@ -275,7 +284,7 @@ def test_second_signal_during_post_stop_tasks_exits_at_once_and_sends_no_start()
 
     message = run.world.ending.message
 
-    assert run.result.exit_code == 5
+    assert run.result.exit_code == ExitStatus.BROKER_DOWN
     assert run.second_signal_at is not None
     assert run.result.at - run.second_signal_at < 3.0
     assert "broker 1 (n1), broker 2 (n2) may be DOWN: stopped by this run, and the post-" in message
@@ -287,7 +296,7 @@ def test_all_brokers_of_a_batch_with_unreachable_hosts_are_listed() -> None:
     for machine in world.machines[:2]:
         machine.become_unreachable(10_000.0, is_slow=False)
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     assert world.stops == []
     assert "broker 1 (n1), broker 2 (n2). See the messages above" in world.ending.message
 
@@ -318,6 +327,10 @@ class StatefulTask:
 
 
 def test_stateful_task_does_not_mix_up_the_hosts_of_a_batch() -> None:
+    """The task stores its host in ``self.host``, sleeps, and then records ``self.host``.
+
+    It runs for two brokers at once. If they shared one instance, a host would be recorded twice.
+    """
     world = World(FOUR_BROKERS_IN_PAIRS)
     completed_hosts = list[str]()
     world.tasks = Tasks(post_stop=[StatefulTask(world, completed_hosts)])

@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 
+from kafka_rolling_restart.errors import ExitStatus
 from tests.properties.invariants import INVARIANTS, SimulatedRun
 from tests.simulation.lock import RecordingLock
 from tests.simulation.schedule import (
@@ -1058,6 +1059,11 @@ def test_stop_command_that_hit_another_cluster_gets_advice_to_correct_it() -> No
     ids=lambda schedule: schedule.faults[0].kind.name,
 )
 def test_nothing_is_stopped_while_the_fault_lasts(schedule: Schedule) -> None:
+    """A temporary fault makes the next stop unsafe. The run waits it out, and then finishes.
+
+    SLOW_HOSTS restarts three controllers whose hosts take 8 s to find a process. The health checks
+    end after 5 s, so a fault at 6 s begins between the last check and the stop.
+    """
     run = SimulatedRun(schedule)
 
     (fault,) = schedule.faults
@@ -1071,7 +1077,11 @@ def test_nothing_is_stopped_while_the_fault_lasts(schedule: Schedule) -> None:
 
 
 def test_lost_start_is_retried_during_a_quorum_outage() -> None:
-    """Only broker 1 is stopped before the outage, so any further start is a retry for it."""
+    """Broker 1's first start has no effect, and the quorum is down for the rest of the run.
+
+    The run must retry although it cannot query the cluster. Only broker 1 was stopped, so any
+    further start is such a retry.
+    """
     outage = Fault(FaultKind.QUORUM_LOST, after_stop=1, delay_s=3.0, duration_s=3000.0)
     behaviours = (FIRST_START_HAS_NO_EFFECT, BrokerBehaviour(), BrokerBehaviour())
 
@@ -1088,9 +1098,16 @@ def test_lost_start_is_retried_during_a_quorum_outage() -> None:
 def test_crash_loop_is_given_up_early_only_for_a_permanent_error(
     registry: str, restarts_on_crash: bool, logged_error: str
 ) -> None:
-    """A ``logged_error`` is permanent. Without one, the tool waits for the full time limit."""
+    """Every new process of broker 1 crashes after 2 s, with or without logging an error.
+
+    The same error in each log shows that retrying cannot help, so the run gives up early. Without
+    one, the run waits for the full time limit.
+    """
+    endless_crashes = (2.0,) * 400
     behaviour = BrokerBehaviour(
-        crashes_after_s=(2.0,) * 400, restarts_on_crash=restarts_on_crash, logged_error=logged_error
+        crashes_after_s=endless_crashes,
+        restarts_on_crash=restarts_on_crash,
+        logged_error=logged_error,
     )
 
     run = SimulatedRun(
@@ -1101,7 +1118,7 @@ def test_crash_loop_is_given_up_early_only_for_a_permanent_error(
 
     elapsed_s = run.result.at - run.world.stops[0].at
 
-    assert run.result.exit_code == 5
+    assert run.result.exit_code == ExitStatus.BROKER_DOWN
     assert len(run.world.stops) == 1
     if logged_error:
         assert elapsed_s < 60
@@ -1175,7 +1192,10 @@ def test_a_broker_that_died_since_the_last_check_holds_up_the_next_stop(
 
 
 def test_a_broker_that_died_in_the_first_check_holds_up_the_first_stop() -> None:
-    """The dead broker's JMXProxy returns stale values, and its listener's state is unknown."""
+    """Broker 2 crashes 1 s into the only health check, but its stale metrics still look healthy.
+
+    The check right before the stop must notice that broker 2's listener does not respond.
+    """
     stale_proxy = Fault(FaultKind.PROXY_STALE, node_index=1, duration_s=30.0)
     crash = Fault(FaultKind.CRASHES, node_index=1, delay_s=1.0, duration_s=30.0)
     cached_metrics = BrokerBehaviour(metrics_cache_s=20.0)
@@ -1184,6 +1204,7 @@ def test_a_broker_that_died_in_the_first_check_holds_up_the_first_stop() -> None
             cached_metrics,
             cached_metrics,
             HEALTHY_BROKER,
+            # This slow broker makes the health check outlast the crash.
             BrokerBehaviour(response_time_s=3.0),
         ),
         check_count=1,
@@ -1195,7 +1216,7 @@ def test_a_broker_that_died_in_the_first_check_holds_up_the_first_stop() -> None
     assert not run.world.stops
     assert "not responding on their listeners: broker 2 [not-stopped-yet]" in run.world.output
     # Broker 2 never comes back, so the run waits for the full time limit and is then refused.
-    assert run.result.exit_code == 3
+    assert run.result.exit_code == ExitStatus.REFUSED
     assert run.world.ending.code == "cluster-not-healthy"
     assert run.result.at - run.world.began >= schedule.unhealthy_time_limit_s
 
@@ -1385,6 +1406,10 @@ def test_laptop_that_sleeps_during_a_restart_leaves_no_broker_down(
 def test_a_roll_finishes_if_the_laptop_sleeps_during_the_checks_before_a_stop(
     delay_s: float,
 ) -> None:
+    """The tool is suspended for 900 s, shortly before its first stop.
+
+    That exceeds the 600 s time limit, but the cluster is healthy, so the run must not give up.
+    """
     suspension = Fault(FaultKind.TOOL_SUSPENDED, delay_s=delay_s, duration_s=900.0)
     schedule = Schedule(
         brokers=(BrokerBehaviour(),) * 3,
@@ -1405,15 +1430,16 @@ def test_a_roll_finishes_if_the_laptop_sleeps_during_the_checks_before_a_stop(
 def test_broker_that_crashes_during_a_slow_lock_check_blocks_the_stop(
     delays_by_check: dict[int, float],
 ) -> None:
-    """Broker 3, the lock's coordinator, crashes during a 15 s lock check before the first stop.
+    """Broker 3 crashes during a 15 s lock check, so the first stop is no longer safe.
 
-    ``delays_by_check`` maps the sequence number of a lock check to its delay in seconds.
+    ``{3: 15.0}`` makes the run's third lock check take 15 s. The fake lock crashes broker 3 at the
+    beginning of the last delayed check, which precedes the first stop.
     """
     world = World(Schedule(brokers=(HEALTHY_BROKER,) * 3, registry=KRAFT))
     world.lock.release()
     world.lock = LockWithCrashingCoordinator(world, delays_by_check)
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     assert world.stops == []
 
 
@@ -1438,7 +1464,12 @@ class LockWithCrashingCoordinator(RecordingLock):
 
 
 def test_brief_ssh_outage_after_reacquiring_the_lock_does_not_abort_the_run() -> None:
+    """Just before the second stop, the lock expires and broker 4's host refuses SSH for 5 s.
+
+    The run must reacquire the lock, wait out the outage and finish.
+    """
     schedule = Schedule(brokers=(HEALTHY_BROKER,) * 4, registry=KRAFT, unhealthy_time_limit_s=600.0)
+    # A run without faults shows when the second stop is due.
     first_stop, second_stop, *_ = SimulatedRun(schedule).world.stops
     delay_s = second_stop.at - first_stop.at - 1.0  # just before the second stop
     faults = (
@@ -1560,6 +1591,7 @@ def test_broker_that_left_while_metrics_were_read_blocks_the_stop() -> None:
     The tool cannot ping the brokers here, so it has to query ZooKeeper again after the metrics. The
     first stop must wait until broker 2's new process has registered.
     """
+    # The third and last health check is in progress at 27 s.
     external_restart = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=1, delay_s=27.0)
     behaviours = (
         HEALTHY_BROKER,
@@ -1593,7 +1625,7 @@ def test_broker_restarted_again_externally_is_not_reported_as_down() -> None:
         )
     )
 
-    assert run.result.exit_code == 4
+    assert run.result.exit_code == ExitStatus.ENDED_EARLY
     assert "may be DOWN: none" in run.world.output
 
 
@@ -1662,7 +1694,11 @@ def test_broker_whose_stop_takes_effect_after_its_neighbour_left_is_started() ->
 
 
 def test_kill_after_the_clean_shutdown_marker_is_not_an_unclean_shutdown() -> None:
-    """The stop command sends its kill so late that Kafka has already completed the shutdown."""
+    """Kafka completes its shutdown while the stop command is trying to kill it.
+
+    The kill is sent after 12 s and takes 5 s, but Kafka exits on its own after about 13 s (5 + 8).
+    It has written its clean shutdown file, so no unclean shutdown may be reported.
+    """
     killing_stop = CommandBehaviour(
         exits_after_s=None, kills_after_s=12.0, kill_delay_s=5.0, is_visible_on_host=False
     )
@@ -1730,7 +1766,7 @@ def test_start_command_does_not_restart_a_broker_whose_stop_hit_its_neighbour(
 
     # Only the neighbour, broker 2, has had a second process.
     assert [len(server.jvms) for server in run.world.servers[:3]] == [1, 2, 1]
-    assert run.result.exit_code == 4
+    assert run.result.exit_code == ExitStatus.ENDED_EARLY
 
 
 def test_guard_starts_an_abandoned_broker_while_its_batch_continues() -> None:

@@ -117,6 +117,10 @@ def test_no_option_leaks_a_secret_into_any_output(
 
 
 def test_start_command_is_usable_on_the_screen_and_masked_elsewhere() -> None:
+    """The start command contains a secret, and the broker fails to start.
+
+    The operator has to copy that command, so the screen shows it in full. No other output may.
+    """
     start_command = f"TOKEN={SECRET} service kafka start"
     world = WorldWithOutputs(replace(THREE_BROKERS, brokers=(NEVER_STARTS,) * 3))
     outputs = world.run_and_collect_outputs(NOTIFY_OPTION, f"--start-command={start_command}")

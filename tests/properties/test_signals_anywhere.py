@@ -66,4 +66,5 @@ def test_signal_in_an_unhealthy_cluster_does_not_suppress_the_outcome() -> None:
 
 @pytest.mark.parametrize("file", sorted(MAIN_LOOP_FILES), ids=lambda file: Path(file).name)
 def test_traced_source_files_exist(file: str) -> None:
+    """The tests above inject signals only in MAIN_LOOP_FILES, and would skip a renamed file."""
     assert Path(file).is_file()

@@ -378,8 +378,10 @@ def test_restarts_are_counted_from_the_lowest_counter_value(
 
 
 def test_failed_unit_means_systemd_gave_up_only_after_a_restart() -> None:
+    """systemd has given up only if it restarted the unit, the unit failed, and no process runs."""
     history = UnitHistory()
-    history = history.add(HostProcess(Presence.ABSENT, restarts=0, has_failed=True), now=0.0)
+    failed_without_restarts = HostProcess(Presence.ABSENT, restarts=0, has_failed=True)
+    history = history.add(failed_without_restarts, now=0.0)
 
     assert history.gave_up is False
 
@@ -395,28 +397,39 @@ def test_failed_unit_means_systemd_gave_up_only_after_a_restart() -> None:
     history = history.add(started_outside_unit, now=0.0)
     assert history.gave_up is False
 
-    history = history.add(HostProcess(Presence.PRESENT, restarts=0, has_failed=False), now=0.0)
+    reset_and_started = HostProcess(Presence.PRESENT, restarts=0, has_failed=False)
+    history = history.add(reset_and_started, now=0.0)
     assert history.gave_up is False
 
 
 def test_only_a_unit_run_begun_after_the_start_explains_a_failure() -> None:
-    """The unit's previous invocation exited because of the stop command."""
+    """A systemd unit exits twice: because of the stop command, and again after the start.
+
+    ``ended_run`` is used to explain a failed start, so it must show only the second exit.
+    """
     old_run = UnitRun("kafka", invocation="a", age_s=990.0, end="it exited with code 143")
     new_run = UnitRun("kafka", invocation="b", age_s=2.0, end="it exited with code 1")
     history = UnitHistory().add(HostProcess(Presence.ABSENT, run=old_run), now=1000.0)
 
     assert history.ended_run is None
 
+    # The start is sent, but systemd still shows the old invocation.
     with_old_run = HostProcess(Presence.ABSENT, run=replace(old_run, age_s=992))
     history = history.start(now=1000.0).add(with_old_run, now=1002.0)
     assert history.ended_run is None
 
+    # The new invocation fails.
     history = history.add(HostProcess(Presence.ABSENT, run=new_run), now=1002.5)
     assert history.ended_run == new_run
+    # Another start command clears that failure.
     assert history.start(now=1017.0).ended_run is None
 
 
 def test_unit_run_is_treated_as_ended_when_a_new_run_appears() -> None:
+    """Three checks find the systemd unit running, but the third shows a new invocation id.
+
+    No check saw an exit, yet invocation "a" must have exited and been restarted as "b".
+    """
     history = UnitHistory().start(now=1000.0)
     for invocation, age_s, now in (("a", 1.0, 1001.5), ("a", 2.0, 1002.5), ("b", 0.1, 1003.5)):
         assert history.ended_run is None
@@ -436,6 +449,11 @@ def successful_start() -> Command:
     [(NEW_JVM_STARTING, "stop-still-at-work"), (REFUSED_READING, "broker-down")],
 )
 def test_running_stop_command_is_blamed_only_if_a_new_process_runs(reading, expected_code) -> None:
+    """The run gives up on a start while the earlier stop command may still be running.
+
+    If a new JVM is starting, the error warns that the command may stop it again. If the broker
+    refuses connections, there is nothing left to stop, and it is reported as down.
+    """
     evidence = RestartEvidence(ABSENT, reading, EXITED, is_fresh=True)
     context = messages.FailureContext(Broker(2, "n2"), BEFORE_STOP, evidence, since_stop=100.0)
     error = messages.did_not_come(
@@ -491,6 +509,11 @@ def test_unit_history_decides_the_failure_code(reading, unit, expected_code) -> 
 def test_advice_is_to_fix_the_registry_first_if_it_is_unreachable(
     membership, expected_advice
 ) -> None:
+    """At the time limit, the broker's new JVM is running but is not known to be registered.
+
+    If the registry says that it is ABSENT, waiting may help. UNKNOWN means that the registry could
+    not be queried, which the operator has to fix first.
+    """
     start = successful_start()
     evidence = RestartEvidence(membership, NEW_JVM_STARTING, EXITED, is_fresh=True)
     context = messages.FailureContext(Broker(2, "n2"), BEFORE_STOP, evidence, since_stop=100.0)
@@ -513,6 +536,11 @@ def test_advice_is_to_fix_the_registry_first_if_it_is_unreachable(
 def test_stop_without_effect_reports_the_result_of_its_command(
     command_result, is_stopping, since_stop_s, expected_text
 ):
+    """The broker is still running at the time limit. The error must say whether it may yet stop.
+
+    It may if the stop command was not seen to exit. It also may if the host cannot detect a
+    shutdown (``is_stopping`` is None), until the longest possible shutdown has passed.
+    """
     reading = replace(OLD_JVM_RUNNING, shows_metrics=False, host_says_stopping=is_stopping)
     context = messages.FailureContext(
         Broker(2, "n2"),
@@ -532,15 +560,21 @@ HEALTHY_READING = replace(TIMED_OUT_READING, metrics=HEALTHY_METRICS)
     ("membership", "reading", "host_error", "command_result", "expected_advice"),
     [
         (MEMBER_AGAIN, HEALTHY_READING, "timed out", SUCCEEDED, "so it is probably running"),
+        # Each of the next three cases lacks one of the three conditions.
         (ABSENT, HEALTHY_READING, "timed out", SUCCEEDED, "Check its log, then run"),
         (MEMBER_AGAIN, TIMED_OUT_READING, "timed out", SUCCEEDED, "Check its log, then run"),
         (MEMBER_AGAIN, HEALTHY_READING, "", SUCCEEDED, "Check its log, then run"),
+        # The broker is registered although no start command reached its host.
         (MEMBER_AGAIN, TIMED_OUT_READING, "", UNSENT, "its host has probably started it"),
     ],
 )
 def test_only_a_member_with_an_unreachable_host_is_reported_as_probably_running(
     membership, reading, host_error, command_result, expected_advice
 ):
+    """The run gives up on a start, and its advice depends on the last check.
+
+    "Probably running" needs a registration, healthy metrics and a failed query to the host.
+    """
     evidence = RestartEvidence(membership, reading, UNCHECKED, process_check_error=host_error)
     context = messages.FailureContext(Broker(2, "n2"), BEFORE_STOP, evidence, since_stop=100.0)
     start = sent_command(WorldClock(), command_result)

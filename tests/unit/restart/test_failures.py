@@ -57,7 +57,11 @@ def evidence_of_exit(
     ],
 )
 def test_crash_loop_is_reported_twice_and_its_log_is_read_twice(log, advice) -> None:
-    """systemd restarts the process four times, and two checks see each exit."""
+    """systemd restarts a crashing process four times, and two checks see each exit.
+
+    The first restart gets a warning, and the second is reported as a crash loop. Each warning reads
+    the log once. Later restarts and repeated checks add nothing.
+    """
     node = FailingNode(log)
     for restarts, invocation in enumerate("abcd", start=1):
         for _check in range(2):
@@ -92,8 +96,12 @@ def test_only_a_restart_by_systemd_is_reported_as_one() -> None:
 
 
 def test_retry_is_announced_until_the_same_cause_has_occurred_twice() -> None:
+    """Two invocations of the systemd unit, "a" and "b", exit with the same configuration error.
+
+    The first warning announces a retry. The second does not, because a repeated error is permanent.
+    """
     node = FailingNode(CONFIG_ERROR_LOG)
-    for invocation in "ab":
+    for invocation in ("a", "b"):
         node.failures.note_end(evidence_of_exit(invocation=invocation), again_in=15.0)
     failure_text = "is DOWN: its unit kafka: status 1. Its log says: x is wrong."
     text_with_retry = f"{failure_text} Retrying the start command in 15 s"

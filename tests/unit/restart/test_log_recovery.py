@@ -75,13 +75,21 @@ def test_recovered_segments_extend_the_limit(line_format: str) -> None:
 
 @pytest.mark.parametrize("stalls_after_s", [0, 300, 810])
 def test_limit_runs_from_the_last_recovered_segment(stalls_after_s: float) -> None:
+    """Log recovery makes progress for ``stalls_after_s``, and then hangs.
+
+    The run waits for one more time limit from that moment, and gives up.
+    """
     assert (
         seconds_waited(LOG_FORMATS["with total"], stalls_after_s) == stalls_after_s + TIME_LIMIT_S
     )
 
 
 def test_segments_recovered_again_after_a_crash_do_not_extend_the_limit() -> None:
-    last_progress_s = 90  # the last time that the log of the first process is read
+    """The broker crashes every 100 s, and each new process recovers the same segments again.
+
+    Only the first process makes progress, so the time limit runs from the last read of its log.
+    """
+    last_progress_s = 90  # the log is read every 30 s, so this is the last read before the crash
     assert (
         seconds_waited(LOG_FORMATS["with total"], crashes_after_s=100)
         == last_progress_s + TIME_LIMIT_S

@@ -51,6 +51,7 @@ def test_refusal_to_stop_an_unresponsive_node_quotes_the_error(make_restart: Mak
 
 @ONLY_WITH_METRICS
 def test_refusal_to_stop_an_unregistered_node_gives_the_reason(make_restart: MakeRestart) -> None:
+    """The broker has lost its ZooKeeper session, so the check before its stop fails."""
     harness = make_restart()
     harness.server.lose_session()
 
@@ -69,6 +70,10 @@ def test_jvm_that_responds_without_kafka_metrics_may_be_stopped(make_restart: Ma
 def test_guard_uses_the_pid_from_the_metrics_if_two_processes_match(
     make_restart: MakeRestart,
 ) -> None:
+    """Two processes on the host look like the broker, but its metrics report the right pid.
+
+    The guard, which starts the broker if the tool dies, must watch that process.
+    """
     harness = make_restart()
     harness.machine.duplicate_process_until = FOREVER
     harness.restart.prepare_stop()
@@ -78,8 +83,12 @@ def test_guard_uses_the_pid_from_the_metrics_if_two_processes_match(
 
 @ONLY_WITH_METRICS
 def test_guard_watches_the_pid_that_the_host_reports(make_restart: MakeRestart) -> None:
+    """The broker runs in a container, so its metrics report pid 7 instead of its pid on the host.
+
+    The guard runs on the host, so it must watch the host's pid.
+    """
     harness = make_restart()
-    # The metrics report the pid inside a container, which differs from the pid on the host.
+    # The preflight could not find the pid from the metrics on the host.
     harness.host._node.profile = replace(harness.host._node.profile, sees_process=False)
     patch_readings(harness, lambda reading: replace(reading, jvm=replace(reading.jvm, pid=7)))
     harness.restart.prepare_stop()
@@ -89,17 +98,20 @@ def test_guard_watches_the_pid_that_the_host_reports(make_restart: MakeRestart) 
 
 @ONLY_WITH_METRICS
 def test_repeated_or_lagging_metrics_do_not_prove_liveness(make_restart: MakeRestart) -> None:
-    """``answers`` is true only if a fresh reading proves that the JVM is alive."""
+    """Three checks get metrics, but only fresh ones show that the JVM is alive (``answers``)."""
     harness = make_restart()
     harness.restart.prepare_stop()
     harness.clock.sleep(0.3)
 
+    # The uptime has advanced since the previous reading.
     assert harness.restart.check().answers
 
+    # The proxy repeats its previous response.
     harness.world.proxies[0].stale_until = harness.clock.now() + 0.5
     harness.clock.sleep(0.3)
     assert not harness.restart.check().answers
 
+    # The uptime advances, but by only 10 s in 30 s.
     def lag_by_20_s(reading):
         lagging_jvm = replace(reading.jvm, uptime_ms=reading.jvm.uptime_ms - 20_000)
         return replace(reading, jvm=lagging_jvm)
@@ -113,6 +125,10 @@ def test_repeated_or_lagging_metrics_do_not_prove_liveness(make_restart: MakeRes
 def test_unregistered_new_process_is_not_mistaken_for_the_old_one(
     make_restart: MakeRestart,
 ) -> None:
+    """After the stop, a new JVM is launched. Ten seconds later, it responds but is unregistered.
+
+    An old JVM that is shutting down looks similar, but the check must tell the two apart.
+    """
     harness = make_restart(BrokerBehaviour(registers_after_s=60.0))
 
     harness.stop()
@@ -125,6 +141,10 @@ def test_unregistered_new_process_is_not_mistaken_for_the_old_one(
 
 
 def test_process_start_time_is_corrected_for_a_slow_exporter() -> None:
+    """The host reports the process's uptime, and the metrics exporter then takes 8 s to respond.
+
+    The start time is calculated from that uptime, and must not be shifted by the 8 s.
+    """
     harness = RestartHarness(BY_HOST_WITH_EXPORTER, BrokerBehaviour(response_time_s=8.0))
     harness.restart.prepare_stop()
     started_at = harness.restart.check().reading.started_at
@@ -136,7 +156,10 @@ def test_process_start_time_is_corrected_for_a_slow_exporter() -> None:
 
 @ONLY_WITHOUT_METRICS
 def test_closed_port_is_not_a_refusal_while_the_process_runs(make_restart: MakeRestart) -> None:
-    """The port is closed at both checks, but the process has only exited by the second."""
+    """A broker closes its port right after SIGTERM, but its process takes 60 s to exit.
+
+    ``is_refused`` is evidence that the broker is down, so it must stay false until the exit.
+    """
     harness = make_restart(BrokerBehaviour(exits_after_s=60.0))
     harness.restart.prepare_stop()
     harness.server.terminate()
@@ -152,6 +175,10 @@ def test_closed_port_is_not_a_refusal_while_the_process_runs(make_restart: MakeR
 def test_process_is_treated_as_gone_only_once_its_host_confirms_it(
     make_restart: MakeRestart,
 ) -> None:
+    """The stop command returns and the broker unregisters at once, but its process runs for 20 s.
+
+    The recorded exit time (``gone_at``) must not be earlier than the real exit.
+    """
     harness = make_restart(BrokerBehaviour(exits_after_s=20.0, stop=CommandBehaviour()))
     harness.stop()
     assert harness.restart.observer.process.gone_at - harness.world.stops[0].at >= 20
@@ -161,7 +188,10 @@ def test_process_is_treated_as_gone_only_once_its_host_confirms_it(
 def test_host_is_queried_every_2_s_while_the_process_has_no_metrics(
     make_restart: MakeRestart,
 ) -> None:
-    """The new JVM has no metrics for 20 s. Ten queries in that time show that it is not down."""
+    """The new JVM serves no metrics for its first 20 s, so only its host can show that it runs.
+
+    The host is queried ten times, 2 s apart. Halfway through, the broker is not treated as down.
+    """
     harness = make_restart(
         BrokerBehaviour(responds_after_s=20.0, stop=CommandBehaviour(exits_after_s=10.0))
     )
@@ -187,11 +217,15 @@ def test_host_is_queried_every_2_s_while_the_process_has_no_metrics(
 
 @ONLY_WITHOUT_METRICS
 def test_host_is_queried_once_per_check(make_restart: MakeRestart) -> None:
+    """Without metrics, each check already searches the host for the broker's process.
+
+    Waiting for a new process after a start must not add a second search.
+    """
     harness = make_restart(broker_with_starts(CommandBehaviour(takes_effect=False)))
 
     harness.stop()
 
-    harness.restart.observer.process.expect_start()
+    harness.restart.observer.process.expect_start()  # as if a start command had just been sent
     search_times = record_process_searches(harness)
     harness.restart.check()
     assert len(search_times) == 1
@@ -213,10 +247,10 @@ def test_log_recovery_uses_the_total_that_the_node_reports(make_restart: MakeRes
 
 @pytest.mark.parametrize("checks_before_crash", [0, 2], ids=["before both checks", "after them"])
 def test_dead_but_registered_node_is_not_treated_as_serving(checks_before_crash: int) -> None:
-    """A crashed node stays registered until its session expires.
+    """A node crashes before or after two checks, and stays registered until its session expires.
 
-    If the run treated the node as serving, it would conclude that the exited process belonged to
-    another cluster.
+    A node that serves for 6 s without its process suggests that the run was watching another node's
+    process. The checks are 7 s apart, but a leftover registration must not lead to that conclusion.
     """
     harness = RestartHarness(BY_HOST_WITH_EXPORTER)
     harness.restart.prepare_stop()
@@ -238,26 +272,34 @@ def test_dead_but_registered_node_is_not_treated_as_serving(checks_before_crash:
 def test_new_process_is_not_treated_as_running_until_the_stop_command_exits(
     make_restart: MakeRestart,
 ) -> None:
+    """A new process is launched while the 100 s stop command could still kill it."""
     harness = make_restart(broker_with_stop(exits_after_s=100.0))
 
     harness.stop()
 
     harness.server.launch()
 
+    # The process responds, but the stop command is still running.
     harness.clock.sleep(30)
     harness.restart.commands.poll_stop()
     assert harness.restart.check().answers
     assert harness.restart.status.is_running is False
 
+    # The stop command has exited.
     harness.clock.sleep(70)
     harness.restart.commands.poll_stop()
     assert harness.restart.check().answers
     assert harness.restart.status.is_running is True
+    # The process overlapped the command, so no check found the broker gone after the command.
     assert not harness.restart.commands.was_gone_after_stop
 
 
 @ONLY_WITHOUT_METRICS
 def test_new_process_in_a_crash_loop_is_not_treated_as_running(make_restart: MakeRestart) -> None:
+    """Each new JVM crashes after 2 s, and systemd restarts it 3 s later.
+
+    A check happens to find the third JVM alive, but two restarts already indicate a crash loop.
+    """
     harness = make_restart(BrokerBehaviour(crashes_after_s=(2.0,) * 9, restarts_on_crash=True))
 
     harness.stop()
@@ -272,13 +314,18 @@ def test_new_process_in_a_crash_loop_is_not_treated_as_running(make_restart: Mak
 def test_node_stays_in_starting_state_if_its_host_stops_responding(
     make_restart: MakeRestart,
 ) -> None:
+    """The new process never registers, so the run gives up. Then its host becomes unreachable.
+
+    A final check finds no sign that the process has exited, so the node is still reported as
+    starting.
+    """
     harness = make_restart(BrokerBehaviour(registers_after_s=FOREVER))
 
     with pytest.raises(BrokerDown):
         harness.stop_and_start()
 
     harness.machine.become_unreachable(FOREVER, is_slow=False)
-    assert harness.restart.check_again() is None
+    assert harness.restart.check_again() is None  # the node is not back
     assert harness.restart.status.is_starting
 
 
@@ -295,20 +342,30 @@ def restart_that_also_stops_broker_2(make_restart: MakeRestart) -> tuple[Restart
 def test_unresponsive_host_is_queried_again_only_when_the_broker_is_back(
     make_restart: MakeRestart,
 ) -> None:
-    """``is_proof_needed`` is false while the broker is down, when a slow query would delay its
-    start. ``unseen`` lists the nodes whose hosts have not responded."""
+    """Broker 1's stop also stopped broker 2, and the first query about broker 2 gets no response.
+
+    The run passes ``is_proof_needed=False`` while broker 1 is down, and True once it is back.
+    """
     harness, neighbours = restart_that_also_stops_broker_2(make_restart)
     harness.machine.drops_next_query.add(harness.other_server)
 
+    # The query is lost, so broker 2's state is unknown.
     assert neighbours.find_stopped(is_proof_needed=False) == []
     assert neighbours.unseen == [2]
+
+    # The query is not repeated yet, because another timeout would delay broker 1's start.
     assert neighbours.find_stopped(is_proof_needed=False) == []
+    # Once broker 1 is back, the query is repeated and succeeds.
     assert neighbours.find_stopped(is_proof_needed=True) == [2]
 
 
 @ONLY_WITH_METRICS
 def test_unresponsive_host_on_another_machine_is_not_waited_for(make_restart: MakeRestart) -> None:
-    """``unseen`` lists the nodes whose hosts the run would keep querying."""
+    """Broker 2 crashes, and its host becomes unreachable.
+
+    That host is known to be another machine, so broker 1's stop cannot be the cause. Broker 2 is
+    listed neither as stopped nor among the nodes to query again (``unseen``).
+    """
     harness = make_restart()
     harness.world.machine_of(harness.other_server).become_unreachable(60.0, is_slow=False)
     harness.other_server.crash(harness.other_server.jvm)
@@ -323,14 +380,19 @@ def test_unresponsive_host_on_another_machine_is_not_waited_for(make_restart: Ma
 def test_without_a_registry_only_nodes_on_the_same_machine_are_queried(
     make_restart: MakeRestart,
 ) -> None:
-    """Broker 3 is on another, unreachable machine. A query would put it into ``unseen``."""
+    """Broker 1's stop also stopped broker 2, and the registry cannot show which nodes have left.
+
+    The run then queries only the nodes known to share broker 1's machine, and finds broker 2
+    stopped.
+    """
     harness, _ = restart_that_also_stops_broker_2(make_restart)
     harness.world.registry_unreachable_until = FOREVER
     harness.world.machine_of(harness.world.servers[2]).become_unreachable(FOREVER, is_slow=False)
-    harness.roll.hosts[3]._prober.machine = None
+    harness.roll.hosts[3]._prober.machine = None  # broker 3's machine id is unknown
     neighbours = neighbours_of(harness.roll, harness.broker, batch=())
 
     assert neighbours.find_stopped(is_proof_needed=True) == [2]
+    # A query to broker 3's unreachable host would have failed, and listed it here.
     assert neighbours.unseen == []
 
 
@@ -350,7 +412,11 @@ def test_hosts_with_unknown_machine_ids_are_not_treated_as_one_machine(
 def test_node_with_an_unknown_host_is_neither_queried_nor_started(
     make_restart: MakeRestart,
 ) -> None:
-    """The host of broker 3 is unknown, so only broker 2 is started."""
+    """Broker 1's stop also stopped broker 2. The registry is down, and broker 3's host is unknown.
+
+    Nothing suggests that broker 3 has left the cluster, so it is not listed as a missing node
+    without a host. Only broker 2 is started.
+    """
     harness, _ = restart_that_also_stops_broker_2(make_restart)
     harness.world.registry_unreachable_until = FOREVER
     harness.roll.hosts = {1: harness.host, 2: harness.roll.hosts[2]}

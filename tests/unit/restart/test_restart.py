@@ -592,7 +592,11 @@ def test_failed_restart_ends_in_time_and_reports_the_broker_state(
 def test_start_that_would_restart_a_hidden_process_is_sent_once(
     make_restart: MakeRestart,
 ) -> None:
-    """The broker may be recovering its logs, and a restart would make it start over."""
+    """The new process is hidden on its host and serves no metrics within the 120 s limit.
+
+    It may be recovering its logs. The start command acts like `systemctl restart`, so a retry would
+    make that recovery start over.
+    """
     harness = make_restart(
         BrokerBehaviour(is_process_visible=False, start_is_restart=True, responds_after_s=500.0)
     )
@@ -602,6 +606,10 @@ def test_start_that_would_restart_a_hidden_process_is_sent_once(
 
 
 def test_failed_starts_are_retried_with_backoff(make_restart: MakeRestart) -> None:
+    """Every start command fails. The delay doubles from 15 s, so three retries fit the 120 s limit.
+
+    Each failure gets a warning with the command's output. All but the last announce the next retry.
+    """
     harness = make_restart(
         broker_with_starts(*[replace(FAILING_START, stdout="no space left")] * 9)
     )
@@ -623,6 +631,11 @@ def test_failed_starts_are_retried_with_backoff(make_restart: MakeRestart) -> No
 def test_bug_that_loses_the_start_result_does_not_leave_the_broker_down(
     make_restart: MakeRestart,
 ) -> None:
+    """Reading the result of the first start command raises an unexpected exception.
+
+    That command starts nothing, and neither does the next. The run must retry until the broker is
+    back.
+    """
     harness = make_restart(broker_with_starts(NO_EFFECT))
     lost_result = Future[CommandResult]()
     lost_result.set_exception(ValueError("a bug"))
@@ -686,6 +699,10 @@ def test_bugs_in_the_observer_do_not_leave_the_broker_down(make_restart: MakeRes
 def test_command_with_an_unknown_result_is_not_reported_as_failed(
     make_restart: MakeRestart, behaviour, expected_codes
 ) -> None:
+    """A command loses its connection or is very slow, but it works and the broker comes back.
+
+    A lost connection gets a warning that the command's exit was not seen. No warning says "failed".
+    """
     harness = make_restart(behaviour)
 
     harness.stop_and_start()
@@ -735,7 +752,11 @@ def test_broker_is_started_only_once_after_an_ssh_outage(
 def test_time_limit_is_not_extended_for_a_member_with_an_unreachable_host(
     make_restart: MakeRestart,
 ) -> None:
-    """The 120 s limit applies: the broker needs no start, and only an operator can repair SSH."""
+    """SSH fails for good after the start command was sent, and the broker then registers.
+
+    The run cannot confirm the new process. It has no start left to send, so it gives up at the
+    usual 120 s limit instead of waiting longer for the host.
+    """
     harness = make_restart(
         BrokerBehaviour(registers_after_s=10.0),
         fault_after_stop(FaultKind.SSH_REFUSED, delay_s=8, duration_s=FOREVER),
@@ -751,7 +772,11 @@ def test_time_limit_is_not_extended_for_a_member_with_an_unreachable_host(
 def test_process_that_was_seen_to_exit_is_started_again_after_15_s(
     identification, crashes_after_s
 ) -> None:
-    """The exit is detected by the metrics of a hidden process, or else by the systemd unit."""
+    """The start command succeeds, but the new process crashes.
+
+    The run sees the crash, in the metrics or in the systemd unit. It therefore retries 15 s later,
+    instead of waiting the 60 s that it allows for a start without any visible effect.
+    """
     harness = RestartHarness(
         identification,
         BrokerBehaviour(
@@ -803,6 +828,11 @@ def test_no_start_is_sent_while_the_registration_of_a_killed_process_lingers(
 def test_unreachable_host_does_not_prove_the_stop_and_is_reported_once(
     make_restart: MakeRestart,
 ) -> None:
+    """SSH fails for 30 s right after the stop command, while the broker is shutting down.
+
+    Only the host can confirm the exit, so `stop` waits out the outage. The failed checks get one
+    warning.
+    """
     harness = make_restart(
         BrokerBehaviour(guard_survives_logout=False, stop=CommandBehaviour()),
         fault_after_stop(FaultKind.SSH_REFUSED, delay_s=0.2, duration_s=30),
@@ -822,6 +852,11 @@ def test_unreachable_host_does_not_prove_the_stop_and_is_reported_once(
 def test_cached_metrics_of_the_old_process_do_not_delay_the_start(
     make_restart: MakeRestart,
 ) -> None:
+    """The metrics proxy keeps serving the old process's metrics from a 90 s cache.
+
+    The registry and the host show the exit, so `stop` returns without waiting for the cache to
+    expire.
+    """
     harness = make_restart(BrokerBehaviour(metrics_cache_s=90.0))
     harness.stop()
     assert harness.since_stop_s < 10
@@ -878,10 +913,7 @@ def test_metrics_are_not_read_from_a_member_that_is_stopping(make_restart: MakeR
 def test_next_check_comes_early_only_if_the_registration_changes(
     make_restart: MakeRestart,
 ) -> None:
-    """Full checks read the metrics, which is costly, so they are 0.5 s apart.
-
-    A changed registration shortens that wait, and a new command result skips it.
-    """
+    """`rest` waits 0.5 s between two full checks, and polls only the registration meanwhile."""
     harness = make_restart()
     command: Any = SimpleNamespace(has_unread_result=False)
     harness.restart.limits = replace(harness.restart.limits, registration_poll=0.1)
@@ -893,18 +925,25 @@ def test_next_check_comes_early_only_if_the_registration_changes(
         harness.restart.rest(evidence, command)
         return harness.clock.now() - started_at
 
+    # Nothing changes, so the wait runs its full length.
     assert seconds_until_next_check() >= 0.5
 
+    # The broker unregisters, which ends the wait at the next poll.
     harness.server.lose_session()
     assert seconds_until_next_check() < 0.5
 
+    # The stop or start command has just exited, which skips the wait.
     command.has_unread_result = True
     assert seconds_until_next_check() == 0
 
 
 @ONLY_WITH_METRICS
 def test_unresponsive_registry_is_not_polled_again_before_the_next_check(make_restart: MakeRestart):
-    """Checks are 0.5 s apart, so a responsive registry would be polled several times in between."""
+    """`rest` waits 0.5 s between two checks, and normally polls the registry every 0.1 s.
+
+    Here the first poll returns nothing about the broker, so the wait continues without further
+    polls.
+    """
     harness = make_restart()
     requests = []
     harness.restart.limits = replace(harness.restart.limits, registration_poll=0.1)
@@ -965,7 +1004,11 @@ def test_unresponsive_registry_is_not_polled_again_before_the_next_check(make_re
 def test_unclean_shutdown_is_reported_once_and_only_as_far_as_known(
     make_restart: MakeRestart, behaviour, faults, was_clean, expected_codes, expected_text
 ) -> None:
-    """While the stop command hangs, no connection is free to check how the broker shut down."""
+    """The broker shuts down cleanly, crashes or is killed, and the run checks which on its host.
+
+    While the stop command hangs, no connection is free for that check. ``was_clean`` is then None
+    (unknown), and a killed broker only "may have had" an unclean shutdown.
+    """
     harness = make_restart(behaviour, *faults)
 
     stop_result = harness.stop()
@@ -1016,6 +1059,10 @@ def test_stop_without_effect_is_reported_early_and_monitored_until_the_limit(
 
 
 def test_stop_may_take_effect_after_its_command_has_exited(make_restart: MakeRestart) -> None:
+    """The stop command exits after 3 s, but the shutdown begins only after 12 s.
+
+    That is within the 15 s that a command gets to show an effect, so nothing is reported.
+    """
     harness = make_restart(broker_with_stop(effect_after_s=12.0))
     assert harness.stop().problem == ""
     assert harness.codes == []
@@ -1026,6 +1073,11 @@ def test_stop_may_take_effect_after_its_command_has_exited(make_restart: MakeRes
 def test_broker_that_may_still_stop_is_not_reported_as_up(
     make_restart: MakeRestart, is_shutdown_detectable: bool
 ) -> None:
+    """The stop command hits both brokers on a host, but broker 1 never finishes its shutdown.
+
+    Broker 1 is still registered at the time limit. The error must warn that it may yet go down, and
+    no warning may claim that the command did nothing.
+    """
     never_finishes_shutdown = BrokerBehaviour(
         unregisters_after_s=FOREVER,
         is_shutdown_detectable=is_shutdown_detectable,
@@ -1041,6 +1093,7 @@ def test_broker_that_may_still_stop_is_not_reported_as_up(
 
 
 def test_stop_is_blocked_until_the_broker_has_been_checked(make_restart: MakeRestart) -> None:
+    """`prepare_stop` has not been called, so ``blocker`` gives a reason not to stop the broker."""
     assert make_restart(HEALTHY_BROKER).restart.blocker
 
 
@@ -1101,7 +1154,11 @@ def test_frozen_neighbour_is_not_reported_as_wrongly_stopped(make_restart: MakeR
 def test_node_of_another_cluster_is_started_again(
     identification: str, is_process_visible: bool, start_is_restart, expected_starts, expected_text
 ) -> None:
-    """The start command is not sent if it would restart the broker, which is still running."""
+    """The stop command misses the broker, and stops a node of another cluster on the same host.
+
+    The run aborts early, and sends the start command to bring that node back. If that command would
+    restart the running broker, the run asks the operator to start the node instead.
+    """
     stop = CommandBehaviour(stops_nodes=FOREIGN_NODE, exits_after_s=3.0)
     harness = RestartHarness(
         identification,
@@ -1123,15 +1180,27 @@ def test_node_of_another_cluster_is_started_again(
 def test_start_that_undoes_a_wrong_stop_is_awaited_for_at_most_15_s(
     make_restart: MakeRestart,
 ) -> None:
+    """`undo_stop` sends the start command to bring back a node that was stopped by mistake.
+
+    That command hangs here. `undo_stop` gives up waiting after 15 s, and reports that it was sent.
+    """
     harness = make_restart()
     started_at = harness.clock.now()
+    # This Future never completes.
     harness.host.start = lambda _limit: HostCommand(Future(), still_runs=lambda: True)
 
     assert harness.restart.commands.undo_stop()
     assert harness.clock.now() - started_at == 15
 
 
-def test_neighbour_is_reported_as_also_stopped_only_with_proof(make_restart: MakeRestart) -> None:
+def test_neighbour_is_reported_as_also_stopped_only_if_its_host_confirms_it(
+    make_restart: MakeRestart,
+) -> None:
+    """Broker 1's stop command also stops broker 2, which shares its host.
+
+    Broker 2 is listed as stopped only if the host confirms that its process is gone. It is listed
+    as "unseen" while the host does not respond.
+    """
     harness = make_restart(broker_with_stop(stops_nodes=ALL_NODES), brokers_on_host=2)
 
     harness.stop_and_start()
@@ -1155,18 +1224,23 @@ def test_neighbour_is_reported_as_also_stopped_only_with_proof(make_restart: Mak
     assert stopped_and_unseen_ids() == ([], [])
 
     neighbour.behaviour = HEALTHY_BROKER
-    harness.host.guard.rest()
+    harness.host.guard.rest()  # disarm the guard, so that it does not start broker 2
     # An unreachable host proves nothing, so it is queried again later.
     harness.machine.become_unreachable(5.0, is_slow=False)
     assert stopped_and_unseen_ids() == ([], [2])
 
+    # The host is reachable again.
     harness.clock.sleep(60)
     assert stopped_and_unseen_ids() == ([2], [])
 
 
 @ONLY_WITHOUT_METRICS
 def test_neighbour_that_was_also_stopped_gets_no_stop_command(make_restart: MakeRestart) -> None:
-    """The neighbour's stop command might stop the first broker again."""
+    """Broker 1's stop also stops broker 2, whose new process crashes but leaves its unit active.
+
+    The run normally resets such a unit with a stop command. Here that could stop broker 1 again, so
+    the run reports broker 2 as down instead.
+    """
     harness = make_restart(broker_with_stop(stops_nodes=ALL_NODES), brokers_on_host=2)
     harness.other_server.behaviour = BrokerBehaviour(
         crashes_after_s=(2.0,),
@@ -1187,6 +1261,11 @@ def test_neighbour_that_was_also_stopped_gets_no_stop_command(make_restart: Make
 def test_only_nodes_on_the_same_machine_are_started_with_a_broker_and_only_once(
     make_restart: MakeRestart,
 ) -> None:
+    """Brokers 2 and 3 go down after broker 1's stop, and starts do nothing for brokers 1 and 2.
+
+    The stop may have hit broker 2, so it gets one start command, however often broker 1's is
+    retried. Broker 3 is on another machine, and gets none.
+    """
     harness = make_restart(STARTS_HAVE_NO_EFFECT, brokers_on_host=2)
     harness.other_server.behaviour = STARTS_HAVE_NO_EFFECT
 
@@ -1203,32 +1282,41 @@ def test_only_nodes_on_the_same_machine_are_started_with_a_broker_and_only_once(
     assert other_started_servers == [harness.other_server]
 
 
-def test_absent_node_whose_host_never_responded_may_have_been_stopped(
+def test_absent_node_is_undetermined_if_its_host_never_responded(
     make_restart: MakeRestart,
 ) -> None:
-    """``unseen`` lists the nodes that may have been stopped, but whose hosts cannot confirm it."""
+    """Broker 2 has left the cluster, and its host has never responded to the tool.
+
+    The tool cannot tell whether broker 2 shares broker 1's machine, where broker 1's stop command
+    could have hit it. Broker 2 is therefore listed as undetermined, not as stopped.
+    """
     harness = make_restart()
     # Broker 2 is outside the plan, so its machine id was never read.
     harness.roll.hosts[2]._prober.machine = None
     harness.world.machine_of(harness.other_server).become_unreachable(60.0, is_slow=False)
     harness.other_server.crash(harness.other_server.jvm)
-    harness.clock.sleep(30)
+    harness.clock.sleep(30)  # long enough for broker 2's registration to expire
     neighbours = neighbours_of(harness.roll, harness.broker, batch=())
 
-    assert neighbours.find_stopped(is_proof_needed=False) == []
-    assert neighbours.unseen == [2]
+    # Even the lenient search, which accepts a hidden process as stopped, needs a response.
+    stopped_ids = neighbours.find_stopped(is_proof_needed=False)
+    undetermined_ids = neighbours.unseen
+
+    assert stopped_ids == []
+    assert undetermined_ids == [2]
 
 
 def test_node_that_died_on_another_host_is_not_blamed_on_the_stop_command(
     make_restart: MakeRestart,
 ) -> None:
+    """Broker 2 crashes on another machine at the moment of broker 1's stop, by coincidence."""
     harness = make_restart(
         HEALTHY_BROKER, fault_after_stop(FaultKind.CRASHES, delay_s=0, node_index=1)
     )
 
     harness.stop_and_start()
 
-    harness.clock.sleep(20)
+    harness.clock.sleep(20)  # long enough for broker 2's registration to expire
     assert (
         neighbours_of(harness.roll, harness.broker, batch=()).find_stopped(is_proof_needed=True)
         == []
@@ -1239,9 +1327,11 @@ def test_node_that_died_on_another_host_is_not_blamed_on_the_stop_command(
 def test_broker_with_a_misidentified_process_is_started_and_seen_back(
     make_restart: MakeRestart,
 ) -> None:
-    """A freeze makes the broker leave the cluster while the monitored process keeps running, as if
-    that process belonged to the other broker on the host. The run must not wait out the 120 s
-    limit."""
+    """The broker leaves the cluster, but the process that the run monitors keeps running.
+
+    The run concludes that this process belongs to the other broker on the host, and continues
+    without waiting out the 120 s limit. A 28 s freeze and an ineffective stop simulate this.
+    """
     harness = make_restart(
         BrokerBehaviour(stop=STOP_WITHOUT_EFFECT),
         fault_after_stop(FaultKind.FREEZES, delay_s=0, duration_s=28),
@@ -1254,10 +1344,12 @@ def test_broker_with_a_misidentified_process_is_started_and_seen_back(
     assert stop_result.code == "process-mistaken"
     assert harness.since_stop_s < 30
 
+    # The start succeeds once the freeze is over and the broker has registered again.
     harness.start()
     assert harness.since_stop_s < 40
     assert harness.codes == ["process-mistaken"]
 
+    # The unchanged process is accepted as back, unless it is shutting down.
     evidence = harness.restart.check()
     evidence_of_shutdown = replace(
         evidence, reading=replace(evidence.reading, host_says_stopping=True)
@@ -1370,6 +1462,10 @@ def test_broker_is_not_stopped_if_its_host_no_longer_shows_its_process(
 
 
 def test_stop_that_comes_too_late_is_not_sent(make_restart: MakeRestart) -> None:
+    """`find_blocker` runs right before the stop is sent, and reports that the run was delayed.
+
+    The stop must be cancelled with that reason, and be recorded as not sent.
+    """
     harness = make_restart()
 
     with pytest.raises(EndedEarly, match="was not stopped: .* was not sent: held up"):
@@ -1389,12 +1485,18 @@ def test_stop_that_comes_too_late_is_not_sent(make_restart: MakeRestart) -> None
 def test_externally_started_broker_is_not_started_again(
     make_restart: MakeRestart, fault: Fault, expected_starter: str
 ) -> None:
+    """The broker is back before the run has seen it stop, so the run sends no start command.
+
+    Either another user started it, or the guard on its host did while the tool was suspended. The
+    reported problem says which.
+    """
     harness = make_restart(broker_with_stop(exits_after_s=10.0), fault)
 
     assert f"was started by {expected_starter}" in harness.stop().problem
 
     harness.start()
     assert harness.start_times_s == []
+    # No start command was sent, so the process cannot predate one.
     assert not harness.restart.is_older_than_start()
 
 
@@ -1424,6 +1526,11 @@ def test_process_older_than_the_start_command_is_detected(
 def test_broker_is_not_back_until_its_state_is_running(
     make_restart: MakeRestart, broker_state: int, expected_text: str
 ) -> None:
+    """The new JVM registers, but its BrokerState metric never shows RUNNING.
+
+    The run gives up at the 120 s limit and names the state. The JVM is alive, so it gets no second
+    start.
+    """
     harness = make_restart()
 
     harness.stop()
@@ -1440,6 +1547,7 @@ def test_broker_is_not_back_until_its_state_is_running(
 
     assert raised.value.code == "broker-still-starting"
     assert len(harness.start_times_s) == 1
+    # This reminder comes once a minute, so only one precedes the limit.
     assert harness.world.output.count("still waiting until it is back") == 1
 
 
@@ -1455,10 +1563,15 @@ def test_broker_is_not_back_until_its_state_is_running(
 def test_broker_is_back_only_with_both_its_process_and_its_port(
     make_restart: MakeRestart, has_process: bool, expected_text: str
 ) -> None:
+    """After the start, the broker is registered but lacks either a process or a responding port.
+
+    The start fails, and the error says which is missing. A registered broker gets no second start.
+    """
     harness = make_restart(broker_with_starts(CommandBehaviour(takes_effect=has_process)))
 
     harness.stop()
 
+    # A new JVM opens its port after 1 s, so override the port's state just after that.
     harness.clock.call_later(1.2, lambda: register_broker(harness, port_responds=not has_process))
     with pytest.raises(BrokerDown, match=expected_text):
         harness.start()
@@ -1490,6 +1603,11 @@ def test_registration_by_another_process_prevents_a_second_start(make_restart: M
 def test_broker_is_only_possibly_down_if_the_metrics_source_is_unreachable(
     make_restart: MakeRestart,
 ) -> None:
+    """The broker never starts, and the metrics proxy itself refuses connections.
+
+    A refusal by the proxy says nothing about the broker, so the error says "may be DOWN", not "is
+    DOWN".
+    """
     harness = make_restart(STARTS_HAVE_NO_EFFECT)
 
     harness.stop()
@@ -1528,7 +1646,10 @@ def test_task_duration_does_not_count_against_the_start_time_limit(
 def test_unit_that_stays_active_without_a_process_is_stopped_before_a_start(
     make_restart: MakeRestart, refused_stops: int
 ) -> None:
-    """A start command does nothing while the unit is active, so a second stop must reset it."""
+    """The new process crashes, but its systemd unit stays active, so another start does nothing.
+
+    The run must reset the unit with a second stop command, even if SSH refuses that command once.
+    """
     harness = make_restart(BrokerBehaviour(crashes_after_s=(2.0,), unit_remains_active=True))
 
     harness.stop()
@@ -1632,6 +1753,7 @@ def test_log_errors_are_reported_once_per_start_without_delaying_it(
 def test_unit_failure_is_reported_with_the_errors_in_its_log(
     make_restart: MakeRestart, errors, expected_text
 ) -> None:
+    """The first new process crashes. The warning quotes its logged errors, if there are any."""
     harness = make_restart(BrokerBehaviour(crashes_after_s=(2.0,)))
     stub_log_errors(harness, LastLogErrors(errors), read_duration_s=0.0)
 
@@ -1644,6 +1766,11 @@ def test_unit_failure_is_reported_with_the_errors_in_its_log(
 def test_log_errors_of_a_slow_stop_are_not_attributed_to_the_start(
     make_restart: MakeRestart,
 ) -> None:
+    """The stop takes nearly the whole 120 s limit, so the run reads the log and finds an error.
+
+    The start then fails because the host is unreachable, and no guard starts the broker either.
+    That failure must not quote the error from the shutdown.
+    """
     harness = make_restart(BrokerBehaviour(exits_after_s=112.0, guard_survives_logout=False))
     read_times = stub_log_errors(harness, LastLogErrors(("still busy",)))
 
@@ -1673,6 +1800,10 @@ def simulate_log_recovery(harness: RestartHarness, steps: list[LogRecovery]) -> 
 
 @ONLY_WITH_METRICS
 def test_log_recovery_progress_is_reported_on_each_change(make_restart: MakeRestart) -> None:
+    """The metrics show the same recovery step twice, and then a second step.
+
+    The progress updates show both steps in order, and no recovery (None) before and after them.
+    """
     harness = make_restart()
     updates = list[Any]()
     first_step = LogRecovery(remaining=9, total=9)
@@ -1735,6 +1866,10 @@ def test_segments_are_read_from_the_log_if_the_metrics_show_only_logs(
 def test_newly_seen_log_directory_is_treated_as_recovery_progress(
     make_restart: MakeRestart,
 ) -> None:
+    """A second log directory appears during recovery, so the remaining logs rise from 1 to 9.
+
+    The higher total shows that the broker has reached that directory, so the wait is extended.
+    """
     harness = make_restart()
     # Each phase lasts 200 readings (100 s), and the time limit is 120 s.
     one_directory = [LogRecovery(remaining=1, total=4)] * 200

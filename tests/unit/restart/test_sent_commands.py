@@ -53,10 +53,14 @@ def evidence_of_jvm(clock: WorldClock, uptime_s: float) -> Any:
 def test_command_on_an_unresponsive_host_is_running_unless_its_connection_broke(
     command_result, has_ended
 ) -> None:
-    """`has_ended` returns None if the command's state is unknown."""
+    """A command has no result, and the query whether it is still running times out.
+
+    While its connection is open, it is assumed to be running. Otherwise its state is unknown
+    (None).
+    """
     clock = WorldClock()
     command = sent_command(clock, command_result, QUERY_TIMES_OUT)
-    clock.sleep(60)
+    clock.sleep(60)  # the host is queried about a running command only after 60 s
 
     assert command.has_ended() is has_ended
 
@@ -93,9 +97,10 @@ def test_running_command_is_polled_after_60_s_and_then_every_10_s() -> None:
 def test_only_start_commands_that_reached_the_host_are_counted(
     start_results, may_start, are_in_vain
 ) -> None:
-    """``may_start`` means that a sent command is not known to have failed.
+    """Start commands were attempted with ``start_results``. UNSENT never reached the host.
 
-    ``are_in_vain`` means that at least two have exited on the host, so that another would not help.
+    The broker ``may_start`` if a command reached the host and is not known to have failed. Further
+    starts ``are_in_vain`` once two commands have exited on the host.
     """
     commands = make_commands(WorldClock(), *start_results)
     assert commands.may_start == may_start
@@ -112,10 +117,10 @@ def test_only_start_commands_that_reached_the_host_are_counted(
     ],
 )
 def test_failed_start_is_treated_as_active_for_a_while(command_result, time_limit_s, done_after_s):
-    """A failed start may still stop the broker for 15 s after it exits.
+    """A start command fails, hangs or loses its connection. Some kill the broker when they give up.
 
-    A start that is not seen to exit is treated as active for the time limit, but for at least 120
-    s.
+    A failed command is treated as a risk for 15 s after it exits. One that is not seen to exit is a
+    risk for the time limit or 120 s, whichever is longer.
     """
     clock = WorldClock()
     commands = make_commands(clock, command_result, time_limit_s=time_limit_s)
@@ -167,6 +172,12 @@ def test_stop_with_an_unknown_result_delays_the_start_by_15_s() -> None:
 def test_process_that_overlapped_the_stop_must_outlive_it_by_15_s(
     since_stop_exit_s, uptime_s, was_gone, is_fresh, has_survived
 ) -> None:
+    """A new process is running after the stop command has exited. Could the command have killed it?
+
+    The process is safe at once if a check found the broker gone after that exit (``was_gone``) and
+    the process started later. Otherwise, a kill may still take effect, so fresh metrics must show
+    the process alive 15 s after the exit.
+    """
     clock = WorldClock()
     commands = make_commands(clock)
     commands.stop = sent_command(clock, CONNECTION_BROKE, still_runs=lambda: False)
@@ -181,7 +192,10 @@ def test_process_that_overlapped_the_stop_must_outlive_it_by_15_s(
 
 
 def test_stop_is_assumed_sent_if_the_run_aborts_while_sending_it() -> None:
-    """A second signal may abort the run before the stop is recorded, so none is set up here."""
+    """No stop command is recorded, as when a second signal aborts the run while it is sending one.
+
+    The command may have reached the host, so even a new process is not yet safe from it.
+    """
     clock = WorldClock()
     commands = make_commands(clock)
     commands.poll_stop()
