@@ -12,8 +12,10 @@ from tests.support.local.query_script import run_query
 
 @pytest.mark.parametrize("exit_code", [127, 1], ids=["missing", "rejects-options"])
 def test_a_command_is_found_without_pgrep(tmp_path: Path, exit_code: int) -> None:
+    """pgrep fails with ``exit_code``. A task must still be found while it runs, and not later."""
     (tmp_path / "pgrep").write_text(f"#!/bin/sh\nexit {exit_code}\n")
     (tmp_path / "pgrep").chmod(0o755)
+    match, no_match = "0", "1"  # the query responds with the exit codes of a working pgrep
     key = secrets.token_hex(8)
 
     def search_exit_code() -> str:
@@ -21,5 +23,5 @@ def test_a_command_is_found_without_pgrep(tmp_path: Path, exit_code: int) -> Non
         return dict(parse(output))["found"]
 
     with subprocess.Popen(["sh", "-c", f": task-{key}-1; read line"], stdin=subprocess.PIPE):
-        assert search_exit_code() == "0"  # as with pgrep, 0 means that a process matches
-    assert search_exit_code() == "1"
+        assert search_exit_code() == match
+    assert search_exit_code() == no_match

@@ -197,23 +197,29 @@ def test_commands_that_lose_the_containers_data_are_detected(
     ("lines", "is_jvm_first", "is_killed", "was_clean"),
     [
         # The fields of a state line are: is running, exit code, was OOM-killed.
-        (["state false 143 false"], True, False, True),
-        (["state false 143 false"], False, False, None),
-        (["state false 137 false"], True, True, False),
-        (["state false 137 true"], False, True, None),
-        (["state false 1 false"], True, False, None),
-        (["state true 137 false"], True, False, None),
-        (["state ", *unit_lines("failed", "failed"), "ExecMainStatus 137"], True, True, False),
-        (["state "], True, False, None),
+        pytest.param(["state false 143 false"], True, False, True, id="SIGTERM"),
+        pytest.param(["state false 143 false"], False, False, None, id="SIGTERM to a wrapper"),
+        pytest.param(["state false 137 false"], True, True, False, id="SIGKILL"),
+        pytest.param(["state false 137 true"], False, True, None, id="OOM kill of a wrapper"),
+        pytest.param(["state false 1 false"], True, False, None, id="other exit code"),
+        pytest.param(["state true 137 false"], True, False, None, id="still running"),
+        pytest.param(
+            ["state ", *unit_lines("failed", "failed"), "ExecMainStatus 137"],
+            True,
+            True,
+            False,
+            id="only the unit has the exit code",
+        ),
+        pytest.param(["state "], True, False, None, id="no exit code"),
     ],
 )
 def test_container_exit_code_shows_whether_the_shutdown_was_clean(
     lines: list[str], is_jvm_first: bool, is_killed: bool, was_clean: bool
 ) -> None:
-    """Exit code 143 means SIGTERM, and 137 means SIGKILL.
+    """Exit code 143 (SIGTERM) means a clean shutdown, and 137 (SIGKILL) an unclean one.
 
-    The code describes Kafka's shutdown only if the JVM is the container's first process. Otherwise,
-    ``was_clean`` is None (unknown).
+    ``was_clean`` is None (unknown) for any other code, or if the JVM is not the container's first
+    process.
     """
     result = judge_exit(query_output(lines), is_jvm_first)
     assert bool(result.killed_by) == is_killed
@@ -526,7 +532,12 @@ def host_with_unit(directory: Path, commands: dict[str, str], **changes: object)
 def test_compose_in_the_foreground_stops_with_the_containers_timeout(
     tmp_path: Path, commands: dict[str, str], container_timeout: int | None, expected_timeout: int
 ) -> None:
-    """Compose's default timeout is 10 s. If no engine timeout applies, the unit's 330 s does."""
+    """The stop timeout is that of the first command that stops the container.
+
+    That is ExecStop, or else a foreground `compose up`, and only then ExecStopPost. The command
+    uses its -t, the container's timeout (None if unset), or 10 s. Without such a command, the
+    unit's 330 s applies.
+    """
     host = host_with_unit(tmp_path, commands, timeout=container_timeout)
     assert host.preflight(jvm=None).stop_timeout_s == expected_timeout
 
@@ -548,6 +559,11 @@ def test_compose_in_the_foreground_stops_with_the_containers_timeout(
 def test_unit_that_loses_container_data_gets_a_warning(
     tmp_path: Path, before_start: str, is_on_volume: bool, is_lost: bool
 ) -> None:
+    """The unit runs the container engine with ``before_start`` before each start.
+
+    Data on a volume is lost if that command removes volumes. Other data is lost if it removes the
+    container.
+    """
     commands = {"ExecStartPre": before_start, "ExecStart": "compose up --no-recreate"}
     mounts = [{**DATA_MOUNT, "Type": "volume", "Name": "data"}] if is_on_volume else []
     warnings = host_with_unit(tmp_path, commands, mounts=mounts).preflight(jvm=None).warnings

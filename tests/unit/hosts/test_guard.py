@@ -299,6 +299,7 @@ def test_simulated_guard_matches_the_real_guard(
 def test_guard_waits_for_an_orphaned_task_before_starting_the_node(
     machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_pgrep: bool
 ) -> None:
+    """The run dies while its task still runs on the host. The start must wait for that task."""
     if not has_pgrep:
         (tmp_path / "pgrep").write_text("#!/bin/sh\nexit 127\n")
         (tmp_path / "pgrep").chmod(0o755)
@@ -308,6 +309,7 @@ def test_guard_waits_for_an_orphaned_task_before_starting_the_node(
     machine.stop()
     assert guard.allow_tasks()
 
+    # The guard recognises a task by this name, which has a checksum of the node's name.
     node_key = f"{crc32(machine.name.encode()):x}"
     task_command = f": kafka-rolling-restart-task-{node_key}-1; sleep 60; :"
     task = subprocess.Popen(["sh", "-c", task_command])
@@ -315,7 +317,7 @@ def test_guard_waits_for_an_orphaned_task_before_starting_the_node(
     for _ in range(20):  # long enough for several checks by the guard
         time.sleep(0.1)
     was_started_during_task = machine.starts > 0
-    subprocess.run(["pkill", "-P", str(task.pid)], check=True)
+    subprocess.run(["pkill", "-P", str(task.pid)], check=True)  # ends the task
     task.wait()
     wait_for_guard_exit(machine)
     assert not was_started_during_task
@@ -340,7 +342,11 @@ def test_guard_also_starts_other_nodes_that_the_stop_took_down(machine: Machine)
 def test_node_stopped_by_another_run_is_left_to_the_newer_guard(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The other run may be running a task on that node, such as an upgrade."""
+    """Two runs guard two nodes of one host. The newer run stops its node, and the older run dies.
+
+    The older guard would normally start a missing neighbour. Here it must not, because the newer
+    run may be upgrading that node.
+    """
     start_neighbour = replace_once(machine.start_command, "server.properties", "again.properties")
     older_guard = Guard(machine)
     newer_guard = Guard(machine)  # type: ignore[arg-type]
@@ -366,9 +372,12 @@ def test_node_stopped_by_another_run_is_left_to_the_newer_guard(
 def test_a_unit_that_stays_active_without_a_process_is_stopped_before_its_start(
     machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_process_visible: bool
 ) -> None:
-    """A start command alone would do nothing, and exit with code 0. A node whose process was never
-    visible is not stopped, because it may be running."""
-    exited_flag = tmp_path / "exited"
+    """The run dies after the node has exited, but systemd still shows the unit as active (exited).
+
+    A start does nothing in that state, so the guard first runs the stop command. It skips the stop
+    if it never saw the node's process, because the node may still be running.
+    """
+    exited_flag = tmp_path / "exited"  # exists while the unit is active (exited)
     systemctl = tmp_path / "systemctl"
     systemctl.write_text(
         f"#!/bin/sh\n[ -e {exited_flag} ] && echo SubState=exited || echo SubState=dead\n"
@@ -392,7 +401,7 @@ def test_a_unit_that_stays_active_without_a_process_is_stopped_before_its_start(
         return
     wait_for_guard_exit(machine)
     assert machine.starts == 1
-    assert (tmp_path / "stops").read_text() == "\n"
+    assert (tmp_path / "stops").read_text() == "\n"  # one line for each stop
 
 
 def wait_for_guard_exit(machine: Machine) -> None:
@@ -420,9 +429,10 @@ def test_stopped_node_is_started_once_when_heartbeats_stop(
 
 
 def test_guard_starts_nothing_during_heartbeats_or_after_a_normal_end(machine: Machine) -> None:
+    """The node is down, but the run keeps sending heartbeats, and finally disarms the guard."""
     guard = armed_guard(machine)
     machine.stop()
-    for _ in range(15):
+    for _ in range(15):  # 1.5 s in all; in these tests, a guard acts after 1 s of silence
         guard.send_heartbeat()
         time.sleep(0.1)
     assert guard.rest()
@@ -448,9 +458,13 @@ def test_guard_does_not_match_pkill_f_kafka(
 def test_orphaned_guard_does_not_start_the_node_during_the_next_run(
     machine: Machine,
 ) -> None:
+    """A run arms its guard and goes silent. The next run stops the same node for a task.
+
+    The new guard must kill the orphaned one, which would start the node during that task.
+    """
     orphaned_guard = armed_guard(machine)  # all connections broke before the stop was sent
     orphaned_session = machine.session
-    assert orphaned_guard.has_acted()
+    assert orphaned_guard.has_acted()  # it now waits for the node to exit, to start it
 
     guard = armed_guard(machine)
     machine.stop()
@@ -517,7 +531,8 @@ def test_resting_guard_survives_the_login_shell_timeout(
 def test_a_node_that_was_never_stopped_is_left_alone(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(guard_module, "ENDS_S", 1.0)
+    """The run disconnects before the stop. The guard waits 1 s for an exit, and then gives up."""
+    monkeypatch.setattr(guard_module, "ENDS_S", 1.0)  # the minimum of `limit`, normally 600 s
     armed_guard(machine, limit=1).close()
     wait_for_guard_exit(machine)
 
@@ -581,14 +596,23 @@ def test_heartbeat_is_never_sent_after_rest() -> None:
 
 
 def test_responsive_guard_is_kept_and_unresponsive_guard_is_replaced() -> None:
-    """`post` launches a guard, or probes an existing one with a new `task` line.
+    """`post` is called three times: with no guard, a responsive guard, and an unresponsive one.
 
-    The lines are "watch PID EXIT_LIMIT" and "task PID EXIT_LIMIT SEQUENCE TASK_LIMIT". The exit
-    limit is raised to its minimum of 600 s.
+    It probes an existing guard with a new `task` line, and replaces the guard if there is no
+    response. The lines are "watch PID EXIT_LIMIT" and "task PID EXIT_LIMIT SEQUENCE TASK_LIMIT".
+    The exit limit is raised to its minimum of 600 s.
     """
     sent_lines: list[str] = []
-    # Whether each expected response arrives. The fifth is lost, so the guard is replaced.
-    responses = [True, True, True, True, False, True, False]
+    # Whether each expected response arrives.
+    responses = [
+        True,  # first post: the launch
+        True,  # allow_tasks, while disarmed
+        True,  # allow_tasks, while armed
+        True,  # second post: the probe
+        False,  # third post: the probe
+        True,  # third post: the launch of the replacement
+        False,  # has_acted
+    ]
 
     class ScriptedSession:
         def talk(self, _command: str, _script: str) -> "ScriptedSession":
@@ -611,12 +635,15 @@ def test_responsive_guard_is_kept_and_unresponsive_guard_is_replaced() -> None:
     assert guard.allow_tasks(limit=90.0)
     guard.post("broker 1", pattern="x", start="start")
     assert sent_lines == ["script", "rest", "watch 1 600", "task 1 600 1 90", "task 1 600 2 90"]
+
+    # This probe gets no response. The replacement is sent the same line.
     guard.post("broker 1", pattern="x", start="start")
     assert sent_lines[5:] == ["task 1 600 3 90", "close", "script", "task 1 600 3 90"]
     assert not guard.has_acted()
 
 
-def test_hidden_node_is_still_started(machine: Machine) -> None:
+def test_node_is_started_although_its_pid_is_unknown(machine: Machine) -> None:
+    """The guard is armed without a PID, the node stops, and the run disconnects."""
     guard = Guard(machine)  # type: ignore[arg-type]
     # The path of the properties file does not match the nodes of other tests.
     unique_pattern = shlex.split(machine.start_command)[-1]
@@ -630,7 +657,10 @@ def test_hidden_node_is_still_started(machine: Machine) -> None:
 def test_restart_command_is_sent_only_once_to_a_hidden_node(
     machine: Machine, tmp_path: Path
 ) -> None:
-    """The node may be recovering its logs, and a second restart would interrupt that."""
+    """The run dies, the guard cannot see the node's process, and the start command says "restart".
+
+    The guard runs it only once, because a second restart could interrupt log recovery.
+    """
     guard = Guard(machine)  # type: ignore[arg-type]
     guard.post(machine.name, f"nothing like {tmp_path}", f"echo restart >> {tmp_path}/sent")
     guard.watch(UNKNOWN_PID, limit=60)
@@ -643,13 +673,17 @@ def test_restart_command_is_sent_only_once_to_a_hidden_node(
 def test_running_node_with_a_custom_launcher_is_not_started(
     machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The command line does not match the pattern, but the unit identifies the process."""
+    """The run dies while the node still runs, with a command line that the pattern does not match.
+
+    The guard must recognise the process anyway, and send the start command only after it exits.
+    """
     cgroup = tmp_path / "cgroup"
     started_while_running = tmp_path / "ended"
     cgroup.write_text("0::/system.slice/kafka.service\n")
     patch_script(monkeypatch, old='"/proc/$1/cgroup"', new=str(cgroup))
     guard = Guard(machine)  # type: ignore[arg-type]
     flag_if_running = f"kill -0 {machine.node.pid} && touch {started_while_running}"
+    # The no-op ": restart" makes the guard treat this as a command that restarts the node.
     start_command = f"{flag_if_running}; : restart; {machine.start_command}"
     guard.post(machine.name, f"nothing like {tmp_path}", start_command)
     arm(guard, machine.node.pid)
@@ -665,7 +699,11 @@ def test_running_node_with_a_custom_launcher_is_not_started(
 def test_a_start_command_of_an_earlier_runs_guard_is_found_by_the_next_run(
     machine: Machine,
 ) -> None:
-    """That command may time out and kill the node while the next run has another node down."""
+    """A run dies, and its guard starts the node with a command that hangs and outlives the guard.
+
+    The next run must find that command by its name. The command could otherwise time out and kill
+    the node while that run has another node down.
+    """
     guard = Guard(machine)  # type: ignore[arg-type]
     neighbour_pid = machine.neighbours[0].pid  # the start command hangs for as long as it runs
     guard.post(
@@ -721,7 +759,11 @@ def test_unresponsive_guard_script_is_reported_and_disconnected() -> None:
 def test_program_that_reuses_the_pid_after_a_boot_is_not_the_node(
     machine: Machine, tmp_path: Path
 ) -> None:
-    """Otherwise, a node that was started at boot would be restarted repeatedly."""
+    """The guard is armed with a PID that now belongs to `sleep`, as may happen after a reboot.
+
+    If the guard took `sleep` for the node, it would keep restarting the healthy node to bring
+    `sleep` back.
+    """
     program = subprocess.Popen(["sleep", "60"])
     machine.neighbours.append(program)
     guard = Guard(machine)

@@ -70,9 +70,9 @@ def make_host(shell: FakeShell, stop: str = "service kafka stop") -> Host:
         (process_response(age_s=503, state="Z"), False),  # a zombie
         (process_response(age_s=90000), False),  # another process with this pid
         (process_response(age_s=503, name="systemd-journal"), False),  # the pid is a container's
-        (process_response(age_s=None), False),
-        ("BusyBox v1.36", False),
-        (None, False),
+        (process_response(age_s=None), False),  # no such process
+        ("BusyBox v1.36", False),  # an unparsable response
+        (None, False),  # the query fails
     ],
 )
 def test_process_is_visible_only_if_it_is_a_live_java_of_matching_age(
@@ -91,9 +91,10 @@ def test_process_is_visible_only_if_it_is_a_live_java_of_matching_age(
 
 @pytest.mark.parametrize("has_tasks", [False, True])
 def test_preflight_detects_a_broken_configuration_and_changed_files(has_tasks: bool) -> None:
-    """With tasks, a broken configuration is only a warning, because a task may correct it.
+    """Kafka rejects its configuration, and /etc/x changed 1 s ago (the time is 1764036000).
 
-    The host's clock is at 1764036000, so /etc/x changed 1 s ago, long after the process started.
+    The preflight reports both. With tasks, the rejection is only a warning, because a task may
+    correct the configuration.
     """
     rejection = "check_broken Invalid value x for configuration y: z"
     responses = {
@@ -121,7 +122,9 @@ def test_preflight_detects_a_broken_configuration_and_changed_files(has_tasks: b
     assert codes_of(readiness.problems) == ([] if has_tasks else ["configuration-broken"])
     assert codes_of(readiness.warnings) == (["configuration-broken"] if has_tasks else [])
     assert not readiness.unchecked
+    # The check right before the stop also ignores the rejection if there are tasks.
     assert bool(host.read_configuration(JVM).broken) is not has_tasks
+    # Without a process, there is no start time to compare the file with.
     assert host.preflight(jvm=None).change is None
 
 
@@ -169,12 +172,20 @@ def test_process_hidden_by_hidepid_is_not_identified() -> None:
 
 
 @pytest.mark.parametrize(
-    ("pid", "age_s", "is_found"), [(77, 560, True), (78, 560, False), (77, 400, False)]
+    ("pid", "age_s", "is_found"),
+    [
+        pytest.param(77, 560, True, id="older process"),
+        pytest.param(78, 560, False, id="another PID"),
+        pytest.param(77, 400, False, id="younger process"),
+    ],
 )
 def test_process_that_execs_java_late_is_still_identified(
     pid: int, age_s: int, is_found: bool
 ) -> None:
-    """`JVM` has PID 77 and an uptime of 500 s. Its process may be older, but not younger."""
+    """The metrics (`JVM`) report PID 77 and an uptime of 500 s, but the host shows another age.
+
+    An older process still matches, because a start script may wait before it execs Java.
+    """
     jvm_on_host = Jvm(start_ms=0, uptime_ms=age_s * 1000, pid=pid)
     host = make_host(FakeShell({PROCESS_QUERY: (0, process_response(age_s))}))
     process = HostProcess(Presence.PRESENT, jvm=jvm_on_host)
@@ -202,11 +213,13 @@ def test_login_shell_that_exits_silently_is_reported_with_its_exit_code() -> Non
 
 
 def test_start_waiting_for_its_login_is_treated_as_running() -> None:
+    """The start command is held up by a slow SSH login, so the host does not show it yet."""
     may_log_in = threading.Event()
 
     class SlowLoginShell(FakeShell):
         def run(self, command: str, limit: float, **options: Any) -> CommandResult:
-            if "-start-" in command and not options.get("script"):
+            is_start_command = "-start-" in command and not options.get("script")
+            if is_start_command:
                 may_log_in.wait(20)
             return super().run(command, limit, **options)
 
@@ -496,8 +509,13 @@ def test_sudo_password_goes_to_stdin_and_never_into_a_command_line() -> None:
 def test_sudo_is_not_tried_without_the_password_before_a_stop_that_needs_it(
     listing: str, is_tried: bool
 ) -> None:
-    """A passwordless stop first runs `sudo -n -l`, so that a slow sudo is detected in time."""
+    """sudo allows the stop command either without a password or only with one.
+
+    Only a passwordless stop is preceded by `sudo -n -l`. That call lets the host notice a slow sudo
+    before it checks the stop's deadline.
+    """
     shell = shell_with_sudo(listing, PASSWORD)
+    # A stop has a deadline only if the host has reported its uptime.
     shell.responses[PROCESS_QUERY] = (
         0,
         process_response(age_s=503, extra_line="uptime 5000.00 9.99"),
@@ -510,7 +528,7 @@ def test_sudo_is_not_tried_without_the_password_before_a_stop_that_needs_it(
 
 
 def test_only_queries_are_repeatable_and_a_stop_never_logs_in() -> None:
-    """``shell.queries`` has what may be retried, and ``without_login`` what may not reconnect."""
+    """A restart looks up the process twice, and then sends the stop and the start command."""
     shell = FakeShell({PROCESS_QUERY: (0, process_response(age_s=503))})
     host = make_host(shell)
     host.prepare()
@@ -522,7 +540,9 @@ def test_only_queries_are_repeatable_and_a_stop_never_logs_in() -> None:
 
     finish(host.stop(limit=1))
     finish(host.start(limit=1))
+    # Only the two lookups are sent as queries, which may be retried if the connection breaks.
     assert shell.queries == [PROCESS_QUERY, PROCESS_QUERY]
+    # Only the stop must use a connection that is already open.
     assert shell.without_login == ["sudo -n service kafka stop"]
 
 
@@ -553,10 +573,12 @@ def test_running_command_is_tracked_by_a_unique_name() -> None:
     host.preflight(JVM)
     stop = host.stop(limit=10)
     finish(stop)
+    # The command carries its name as the argument of the no-op `:`.
     name = shell.sent[-1].split()[3].removesuffix(";")
     assert name.startswith("kafka-rolling-restart-stop-")
     assert shell.sent[-1] == f"sh -c ': {name}; service kafka stop; exit $?'"
 
+    # `still_runs` searches the host for that name.
     query = query_script("command_runs", name)
     for output, is_running in (
         (f"{COMMAND_RUNNING}\nend", True),
@@ -571,6 +593,7 @@ def test_running_command_is_tracked_by_a_unique_name() -> None:
             stop.still_runs()
         assert failure.value.code == "process-check-failed"
 
+    # The next stop gets another name.
     finish(host.stop(limit=10))
     assert name not in shell.sent[-1]
 
@@ -594,17 +617,21 @@ class CommandDroppingHost(FakeShell):
 @pytest.mark.parametrize(
     ("shell", "may_run"),
     [
-        (FakeShell(), False),
-        (CommandDroppingHost(COMMAND_RUNNING, is_sent=False), False),
-        (CommandDroppingHost(COMMAND_RUNNING), True),
-        (CommandDroppingHost(COMMAND_EXITED), False),
-        (CommandDroppingHost("found 127"), True),  # the check itself failed
+        pytest.param(FakeShell(), False, id="finished normally"),
+        pytest.param(CommandDroppingHost(COMMAND_RUNNING, is_sent=False), False, id="never sent"),
+        pytest.param(CommandDroppingHost(COMMAND_RUNNING), True, id="still running"),
+        pytest.param(CommandDroppingHost(COMMAND_EXITED), False, id="has exited"),
+        pytest.param(CommandDroppingHost("found 127"), True, id="query failed"),
     ],
 )
 def test_start_command_is_treated_as_running_until_its_exit_is_known(
     shell: FakeShell, may_run: bool
 ) -> None:
-    """No second start command is sent while the first one may still be running."""
+    """A start command is issued, and in all but the first case the connection breaks.
+
+    The host is then queried for that command. Unless it was never sent or has exited, it is treated
+    as running, which prevents a second start.
+    """
     host = make_host(shell)
     assert not host.start_command_may_run()
 
@@ -617,15 +644,19 @@ def test_start_command_is_treated_as_running_until_its_exit_is_known(
 @pytest.mark.parametrize(
     ("option", "is_sent", "expected_text"),
     [
-        ("--while-stopped", False, "^the connection broke$"),
-        (REBOOT, False, "^the connection broke$"),
-        (REBOOT, True, "the host has not rebooted"),
+        pytest.param("--while-stopped", False, "^the connection broke$", id="task not sent"),
+        pytest.param(REBOOT, False, "^the connection broke$", id="reboot not sent"),
+        pytest.param(REBOOT, True, "the host has not rebooted", id="reboot sent"),
     ],
 )
 def test_unsent_task_fails_at_once_and_reboot_wait_times_out(
     monkeypatch: pytest.MonkeyPatch, option: str, is_sent: bool, expected_text: str
 ) -> None:
-    """The connection breaks on every command, and the host's boot ID ("a") never changes."""
+    """The connection breaks before or after a command is sent.
+
+    An unsent command fails at once. A reboot is expected to break the connection, so the tool waits
+    for a new boot ID. That wait times out here, because the ID stays "a".
+    """
     monkeypatch.setattr(control, "POLL_INTERVAL_S", 0.01)
     shell = CommandDroppingHost("boot a", is_sent)
     host = Host(shell, stop_command="stop", start_command="start", while_stopped={option: "do it"})
@@ -664,6 +695,7 @@ def test_multiline_task_as_root_aborts_at_the_first_failing_line() -> None:
 
 
 def test_blocker_is_checked_when_the_stop_is_sent() -> None:
+    """At the last moment, ``find_blocker`` returns a reason not to stop, so nothing is sent."""
     shell = FakeShell()
     stop = make_host(shell).stop(limit=10, find_blocker=lambda: "held up for 600 s")
     with pytest.raises(SshError, match="held up for 600 s") as error:
@@ -732,6 +764,11 @@ START_COMMAND_CASES = (
 def test_a_start_command_that_cannot_work_is_found_without_running_it(
     start: str, unit_response: str, script_response: str, expected_code: str
 ) -> None:
+    """The preflight compares the start command with the host's unit and init script.
+
+    ``unit_response`` says which of them exist, and ``script_response`` whether the script contains
+    the command's verb. An empty ``expected_code`` means that the command is accepted.
+    """
     responses = {query_script("unit", "kafka"): (0, f"{unit_response}end")}
     for verb in ("strat", "start-all"):
         responses[query_script("script_verb", "kafka", verb)] = (0, f"{script_response}\nend")
@@ -740,6 +777,7 @@ def test_a_start_command_that_cannot_work_is_found_without_running_it(
     problems = Host(FakeShell(responses), "kill it", start).preflight(jvm=None).problems
     assert codes_of(problems) == ([expected_code] if expected_code else [])
 
+    # For a masked or invalid unit, the fix is in the unit and not in the option.
     if expected_code != UNIT_CANNOT_START:
         assert all("Correct --start-command" in problem.text for problem in problems)
 
@@ -775,17 +813,26 @@ def test_unit_that_needs_daemon_reload_is_detected(
 @pytest.mark.parametrize(
     ("start", "unit", "is_known"),
     [
-        ("service kafka start", LOADED_UNIT, True),
-        ("service kafka start", HAS_INIT_SCRIPT, True),
-        ("service kafka start", "", False),
-        ("service -x start", LOADED_UNIT, False),
-        ("service -x start", "LoadState masked\n", False),  # a masked unit can be stopped
+        pytest.param("service kafka start", LOADED_UNIT, True, id="unit exists"),
+        pytest.param("service kafka start", HAS_INIT_SCRIPT, True, id="init script exists"),
+        pytest.param("service kafka start", "", False, id="neither exists"),
+        pytest.param("service -x start", LOADED_UNIT, False, id="start names no service"),
+        pytest.param(
+            "service -x start",
+            "LoadState masked\n",
+            False,
+            id="only the stop names the masked unit",
+        ),
     ],
 )
 def test_a_start_command_is_known_by_its_unit_or_its_script(
     start: str, unit: str, is_known: bool
 ) -> None:
-    """``unit`` describes the service `kafka`, which `service -x start` does not name."""
+    """``is_start_known`` is true if the start command names a unit or init script on the host.
+
+    ``unit`` is what the host reports about the service `kafka`. An unknown start command is not a
+    preflight problem.
+    """
     shell = FakeShell({query_script("unit", "kafka"): (0, f"{unit}end")})
     readiness = Host(shell, "service kafka stop", start).preflight(jvm=None)
 
@@ -821,7 +868,11 @@ def test_stop_that_reaches_the_host_late_is_not_run(
 
 
 def test_stop_that_a_slow_sudo_delays_is_not_run(tmp_path: Path) -> None:
-    """The stop is 8 s old, and the limit is 10 s. As with LDAP, only the first sudo takes 4 s."""
+    """A stop reaches the host 8 s late, twice. The host drops a stop that is over 10 s late.
+
+    The first time, sudo takes another 4 s, as with a cold LDAP cache, so the stop is dropped. The
+    second time, sudo is fast, so the stop runs.
+    """
     sudo = tmp_path / "sudo"
     cache_flag = tmp_path / "began"
     sudo.write_text(
@@ -834,6 +885,7 @@ def test_stop_that_a_slow_sudo_delays_is_not_run(tmp_path: Path) -> None:
         stopped_flag = tmp_path / "by-sudo"
         host = Host(shell, f"touch {stopped_flag}", "service kafka start")
         uptime = float(Path("/proc/uptime").read_text().split()[0])
+        # The deadline comes from the last uptime read. Backdating it makes the stop 8 s late.
         host._node.queries.uptime = uptime - 8.0, host._control._clock.now()
         finish(host.stop(limit=10))
         environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
@@ -864,11 +916,15 @@ def test_stop_that_the_host_rejects_as_late_is_treated_as_not_sent() -> None:
 def test_a_command_that_an_earlier_run_has_left_behind_is_found(
     verbs: str, response: str, expected_codes: list[str]
 ) -> None:
-    """A leftover stop or task is a problem, whereas a leftover start is only a warning."""
+    """The preflight searches the host for commands that an earlier run sent for this node.
+
+    A stop or task that is still running is a problem, whereas a start is only a warning.
+    """
+    # Commands are named kafka-rolling-restart-VERB-NODE-SUFFIX. Take the prefix from a real stop.
     earlier_shell = FakeShell()
     finish(make_host(earlier_shell).stop(limit=10))
-    (name,) = re.findall(r": (kafka-rolling-restart-stop-\w+-)\w+;", earlier_shell.sent[-1])
-    query = query_script("command_runs", name.replace("stop", f"({verbs})", 1))
+    (stop_prefix,) = re.findall(r": (kafka-rolling-restart-stop-\w+-)\w+;", earlier_shell.sent[-1])
+    query = query_script("command_runs", stop_prefix.replace("stop", f"({verbs})", 1))
     shell = FakeShell({query: (0, f"{response}\nend")})
 
     readiness = make_host(shell).preflight(jvm=None)
@@ -884,7 +940,10 @@ def test_a_command_that_an_earlier_run_has_left_behind_is_found(
 def test_the_plan_warns_about_the_guard_of_an_earlier_version(
     response: str, expected_codes: list[str]
 ) -> None:
-    """Only the guards of earlier versions have a process name that starts with "kafka-"."""
+    """A guard of an earlier version of this tool gets a warning if it still runs on the host.
+
+    It is found by its process name. Current guards have no "kafka-" prefix.
+    """
     query = query_script("command_runs", "kafka-rolling-restart-guard-[0-9a-f]")
     readiness = make_host(FakeShell({query: (0, f"{response}\nend")})).preflight(jvm=None)
     assert [warning.code for warning in readiness.warnings] == expected_codes

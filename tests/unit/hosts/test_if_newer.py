@@ -125,10 +125,12 @@ def test_one_change_is_enough_and_the_newest_is_named(directory: Path, pid: int)
 
 
 def test_hidden_process_takes_its_age_from_the_metrics(directory: Path) -> None:
-    """The tool adds `SLACK_S` (90 s) to that age, so a recent file is newer even at age 0."""
+    """The host does not show the process's age, so its uptime plus `SLACK_S` (90 s) is used."""
+    # The fixture has just created these files, so they are within those 90 s.
     assert find_change(directory / "etc", pid=None, age_s=0.0).is_newer
     now = time.time()
-    # The file is 200 s old. Without a `self` line, a stat line does not give the process's age.
+    # A file that is 200 s old is newer only than a process that is over 200 s old. The process's
+    # /proc stat line changes nothing, because the response lacks the current tick count.
     for stat in ("", java_lines(812)[1]):
         response = f"clock {now}\n{stat}\nticks 100\nnewest {now - 200} /etc/x\nend"
         assert not judge_changes(response, ["/etc"], 199.0 - SLACK_S).is_newer
@@ -150,12 +152,13 @@ def test_missing_or_unreadable_path_is_a_problem(directory: Path, pid: int) -> N
 
 
 def test_incomplete_response_is_a_problem_and_not_an_unchanged_file() -> None:
+    """A complete response has "clock NOW", "newest TIME PATH" for each path, and "end"."""
     for response in (
         "",
         "end",
-        "clock 100\nnewest 5 /etc/x",
-        "clock %s.%N\nnewest 5 /etc/x\nend",
-        "clock 100\nnewest %.9Z /etc/x\nend",
+        "clock 100\nnewest 5 /etc/x",  # truncated
+        "clock %s.%N\nnewest 5 /etc/x\nend",  # `date` did not expand its format
+        "clock 100\nnewest %.9Z /etc/x\nend",  # `stat` did not expand its format
         "clock 100\nnewest\nend",
         "clock 100\nfailed \nend",  # `find` was killed, and gave no reason
     ):
@@ -207,15 +210,23 @@ def test_plan_explains_why_each_node_is_included_or_left_out() -> None:
 @pytest.mark.parametrize(
     ("change", "is_left_out"),
     [
-        (FileChange("/etc/x", is_newer=True), False),
-        (FileChange("/etc/x"), True),
-        (FileChange(problem="no answer"), False),  # the preflight rejects this node later
-        (None, False),
+        pytest.param(FileChange("/etc/x", is_newer=True), False, id="changed"),
+        pytest.param(FileChange("/etc/x"), True, id="unchanged"),
+        pytest.param(
+            FileChange(problem="no answer"),
+            False,
+            id="query failed, which the preflight rejects later",
+        ),
+        pytest.param(None, False, id="no process to compare with"),
     ],
 )
 def test_a_node_without_a_change_is_taken_out_of_the_plan(
     change: FileChange | None, is_left_out: bool
 ) -> None:
+    """With --if-newer, a node is left out only if its files are known to be unchanged.
+
+    The run has a post-start task, so the output must mention that the task is skipped too.
+    """
     world = SingleRestartWorld()
     world.post_start = [Task(lambda: None)]
     world.roll = world.make_roll()
@@ -266,14 +277,18 @@ def test_skipped_checks_are_reported_once_for_all_hosts() -> None:
         known_start, unchecked=(Unchecked("the configuration", "no shell there"),)
     )
 
-    for readiness_by_id, canary, expected_texts in (
+    for readiness_by_id, canary_count, expected_texts in (
+        # Nothing was skipped.
         ({1: known_start}, 0, []),
+        # Two start commands could not be checked, so one line suggests a canary.
         (
             {1: unknown_start, 2: unknown_start, 3: known_start},
             0,
             ["start command on 2 hosts", "add --canary 1"],
         ),
+        # The run already has a canary.
         ({1: unknown_start}, 1, ["start command on 1 host, because"]),
+        # Two nodes with the same reason share one line.
         (
             {1: unread_configuration, 2: unread_configuration},
             0,
@@ -283,7 +298,7 @@ def test_skipped_checks_are_reported_once_for_all_hosts() -> None:
         ({1: replace(unread_configuration, problems=(Problem("no SSH", code="x"),))}, 0, []),
     ):
         world.console.lines.clear()
-        world.roll.pace = Pace(canary)
+        world.roll.pace = Pace(canary_count)
         report_notes(world.roll, {}, readiness_by_id)
         assert len(world.console.lines) == (1 if expected_texts else 0)
         assert all(text in world.console.lines[0] for text in expected_texts)

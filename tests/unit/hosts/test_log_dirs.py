@@ -136,17 +136,22 @@ def test_log_directories_without_a_clean_shutdown_file_are_unclean(broker: FakeB
 def test_shutdown_state_is_unknown_if_the_process_uses_other_directories(
     broker: FakeBroker,
 ) -> None:
+    """The properties file gains a log directory that the running broker has not locked.
+
+    The file no longer describes the process, so the result after the stop is None (unknown).
+    """
     locked_dirs = list(broker.log_dirs)
     broker.log_dirs.append(str(broker.properties.parent))  # added after the broker started
     broker.write_properties()
     host = host_after_preflight(broker)
-    broker.log_dirs = locked_dirs
+    broker.log_dirs = locked_dirs  # the broker stops with the directories that it really uses
     broker.stop(clean_dirs=0)
 
     assert host.unclean_log_dirs() is None
 
 
 def test_shutdown_state_is_unknown_for_a_controller_or_unreachable_host(broker: FakeBroker) -> None:
+    """A node stops without a clean shutdown file. In three cases, the result is None (unknown)."""
     shell = RealShell()
     broker_host = host_after_preflight(broker, shell)
     # A controller writes no clean shutdown file.
@@ -159,7 +164,7 @@ def test_shutdown_state_is_unknown_for_a_controller_or_unreachable_host(broker: 
     assert broker_host.unclean_log_dirs() is None
 
     shell.has_spare = True
-    shell.refuses = True
+    shell.refuses = True  # the host refuses SSH connections
     assert broker_host.unclean_log_dirs() is None
 
 
@@ -175,6 +180,7 @@ def test_shutdown_state_is_unknown_for_a_controller_or_unreachable_host(broker: 
     ],
 )
 def test_shutdown_state_is_unknown_after_an_incomplete_response(response: str) -> None:
+    """The response does not give the state of both /a and /b, so the result is None (unknown)."""
     assert left_unclean(response, ["/a", "/b"]) is None
 
 

@@ -119,14 +119,24 @@ WRONG_PASSWORD = KEYSTORE_LOG.format("java.io.IOException: keystore password was
 @pytest.mark.parametrize(
     ("text", "source", "is_permanent"),
     [
-        (WRONG_PASSWORD, "journal", True),
-        (WRONG_PASSWORD, "file", False),
-        (WRONG_PASSWORD + PORT_IN_USE_LOG, "journal", False),  # the broker survived that error
-        (KEYSTORE_LOG.format("java.nio.file.NoSuchFileException: /a.jks"), "journal", False),
+        pytest.param(WRONG_PASSWORD, "journal", True, id="wrong password"),
+        pytest.param(WRONG_PASSWORD, "file", False, id="lines of a log file may be stale"),
+        pytest.param(
+            WRONG_PASSWORD + PORT_IN_USE_LOG, "journal", False, id="broker survived that error"
+        ),
+        pytest.param(
+            KEYSTORE_LOG.format("java.nio.file.NoSuchFileException: /a.jks"),
+            "journal",
+            False,
+            id="missing file may still appear",
+        ),
     ],
 )
 def test_unopenable_key_store_is_a_cause(text: str, source: str, is_permanent: bool) -> None:
-    """A wrong password for /a.jks is permanent, whereas a missing file may still appear."""
+    """The log shows that the key store /a.jks could not be opened.
+
+    That is reported as the cause of a failed start only if another start would fail too.
+    """
     assert ("/a.jks" in parse_log(log_response(text, source), since_s=3.0).cause) is is_permanent
 
 
@@ -164,7 +174,11 @@ def test_old_lines_of_a_log_file_are_ignored() -> None:
 
 @pytest.mark.parametrize("clock", ["01:00", "10:00", "14:45"])
 def test_old_errors_are_left_out_if_the_host_has_another_time_zone(clock: str) -> None:
-    """The bind error is logged at 09:00:01, which is 4 s ago if the zone offset is ignored."""
+    """The log has a configuration error at 08:50, and a bind error at 09:00:01.
+
+    Apart from its time zone offset, the host's clock reads 09:00:05. So only the bind error is
+    within the last 10 s.
+    """
     old_log = BAD_CONFIG_LOG.replace("09:00", "08:50")
     errors = parse_log(
         log_response(old_log + PORT_IN_USE_LOG, "file", f"2026-12-17 {clock}:05"), since_s=10.0
@@ -250,9 +264,12 @@ def test_log_is_read_from_its_directory_or_by_a_command_in_any_shell(
 def test_journal_is_read_with_sudo_only_if_needed_and_allowed(
     tmp_path: Path, needs_sudo: bool
 ) -> None:
+    """The journal is read without sudo first, and again with sudo if that prints nothing."""
     call_log = tmp_path / "asked"
     required_wrapper = "sudo" if needs_sudo else ""
     may_read = f'[ "$USING" = "{required_wrapper}" ]'
+    # The fake sudo allows everything and sets $USING. The fake journalctl logs each call, and
+    # prints its error line only if $USING has the required value.
     programs = {
         "journalctl": f'echo "$USING $*" >> {call_log}; {may_read} && echo ERROR no luck; exit 0',
         "sudo": '[ "$2" = -l ] && exit 0; shift; USING=sudo exec "$@"',
@@ -368,9 +385,14 @@ FAILED_INVOCATION = UnitRun(
 
 
 def test_cause_is_reported_only_for_the_log_of_a_single_invocation() -> None:
-    """`FAILED_INVOCATION` is the systemd invocation "abc", which exited with code 1."""
+    """The log has a configuration error, and the systemd invocation "abc" exited with code 1.
+
+    The error is reported as the cause only if the log was read for that `FAILED_INVOCATION`.
+    """
+    queried_s = 4  # since_s, plus a margin of 1 s
     queries = [
-        query_script("log", "", "kafka", invocation, "", 4, "") for invocation in ("", "abc")
+        query_script("log", "", "kafka", invocation, "", queried_s, "")
+        for invocation in ("", "abc")
     ]
     shell = FakeShell({query: (0, log_response(BAD_CONFIG_LOG)) for query in queries})
     host = Host(shell, "service kafka stop", "service kafka start")

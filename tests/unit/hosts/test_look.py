@@ -43,14 +43,18 @@ def test_program_that_reads_stdin_does_not_consume_the_script() -> None:
 @pytest.mark.parametrize(
     ("text", "is_missing"),
     [
-        ("run_via_sysvinit", not Path("/run/systemd/system").is_dir()),
-        ("", False),
+        pytest.param("run_via_sysvinit", not Path("/run/systemd/system").is_dir(), id="Debian"),
+        pytest.param("", False, id="another distribution"),
     ],
 )
 def test_missing_service_is_detected_only_with_debians_service_script(
     tmp_path: Path, text: str, is_missing: bool
 ) -> None:
-    """Debian's `service` contains "run_via_sysvinit". Without systemd, it needs an init script."""
+    """A service without an init script is queried, and the `service` program contains ``text``.
+
+    Debian's program is recognised by "run_via_sysvinit". It needs an init script unless systemd is
+    running, so the first case depends on the machine that runs this test.
+    """
     program = tmp_path / "service"
     program.write_text(text)
     program.chmod(0o755)

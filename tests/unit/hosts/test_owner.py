@@ -202,14 +202,15 @@ def test_change_in_a_directory_unreadable_to_the_broker_is_detected(
 def test_other_users_process_matches_only_if_root_controls_it(
     uid: int, cgroup: str, is_foreign: bool
 ) -> None:
-    """``uid`` and ``cgroup`` describe a candidate process. ``owner`` is the node's known owner.
+    """A process that looks like Kafka runs as ``uid`` in ``cgroup``. The node ran as ``owner``.
 
-    ``is_foreign`` says whether the candidate is rejected for a node that ran as uid 1000.
+    Any user can start such a process. So `is_stranger` rejects it unless it belongs to the owner or
+    root, or root has put it into the node's unit or a container.
     """
     for unit, owner, should_reject in (
-        ("kafka", "1000 1000", is_foreign),
-        ("kafka", "0 0", is_foreign or uid == 1000),
-        ("''", "0 0", False),  # the node may have stopped running as root
+        ("kafka", "1000 1000", is_foreign),  # the node ran as uid 1000
+        ("kafka", "0 0", is_foreign or uid == 1000),  # it ran as root, so 1000 is another user
+        ("''", "0 0", False),  # without a unit, a node that ran as root may get its own user
     ):
         script = f"uid={uid}\ngroup={cgroup}\nis_stranger {unit} '{owner}' && say yes\n:\n"
         output = run_in_shell("sh", "sh -s", f"{SCRIPT}\n{script}")
@@ -230,9 +231,12 @@ def test_a_process_of_another_account_is_not_taken_for_the_node(installation: In
 
 @needs_root
 def test_other_users_process_is_not_taken_for_a_running_command() -> None:
+    """A process has the name of one of our commands. It matches only if it runs as our user."""
     name = f"kafka-rolling-restart-{os.getpid()}"
     command = ["tail", "-f", "/dev/null", "--", name]
-    for user, exit_code in ((USER, 1), (None, 0)):  # as with pgrep, 0 means a match
+    other_user, own_user = USER, None
+    match, no_match = 0, 1  # the exit codes of pgrep
+    for user, exit_code in ((other_user, no_match), (own_user, match)):
         with subprocess.Popen(command, user=user, stderr=subprocess.PIPE) as process:
             assert process.stderr is not None
             assert process.stderr.readline()  # wait until tail is running

@@ -149,9 +149,20 @@ def test_sudo_is_not_tried_unless_it_is_known_to_work(entries: str, has_password
     assert "ALL=(kafka) NOPASSWD: /bin/sh" in line
 
 
-@pytest.mark.parametrize(("main_pid", "uses_sudo"), [(77, True), (78, False), (0, False)])
+@pytest.mark.parametrize(
+    ("main_pid", "uses_sudo"),
+    [
+        pytest.param(77, True, id="node is the main process"),
+        pytest.param(78, False, id="another main process"),
+        pytest.param(0, False, id="no main process"),
+    ],
+)
 def test_root_is_used_only_for_the_main_process_of_the_unit(main_pid: int, uses_sudo: bool) -> None:
-    """The node's process has PID 77. Without sudo, its settings stay unchecked."""
+    """The node runs as root with PID 77, so reading its settings needs sudo to root.
+
+    Any user can start a root process that looks like Kafka, such as sudo itself. So the settings
+    stay unchecked unless systemd reports PID 77 as the unit's main process.
+    """
     shell = SudoHost(NOPASSWD_FOR_ALL, owner="owner 0 0\nuser root", main_pid=main_pid)
     assert bool(preflight(shell).unchecked) != uses_sudo
     assert bool(shell.scripts) == uses_sudo
@@ -165,12 +176,18 @@ def test_the_user_of_the_node_needs_no_sudo() -> None:
 
 
 def test_a_sudo_that_fails_is_not_tried_again() -> None:
+    """sudoers allows queries as the node's user, but the first one fails.
+
+    No other query uses sudo, because hosts count and report failed attempts.
+    """
     shell = SudoHost(NOPASSWD_FOR_ALL, sudo_works=False)
     assert preflight(shell).unchecked
-    assert len(shell.scripts) == 1
+    sudo_attempts = shell.scripts
+    assert len(sudo_attempts) == 1
 
 
 def test_a_process_that_is_not_visible_is_unchecked() -> None:
+    """The fake host fails the process query, so the node's settings cannot be located."""
     host = Host(FakeShell(), "service kafka stop", "service kafka start")
     assert [check.subject for check in host.preflight(JVM).unchecked] == [SETTINGS]
 
@@ -197,10 +214,14 @@ def test_plan_does_not_show_ok_for_a_skipped_check() -> None:
 
 @pytest.mark.parametrize("entries", [NOPASSWD_FOR_ALL, ""], ids=["sudo", "restricted login"])
 def test_private_path_of_if_newer_is_read_as_the_nodes_user(entries: str) -> None:
-    """Through sudo, the fake host reports a file in /etc/kafka that has just changed."""
+    """The SSH user may not read /etc/kafka, in which a file has just changed.
+
+    With sudo, the query is repeated as the node's user and finds the change. Without sudo, the
+    problem suggests a sudoers rule.
+    """
     shell = SudoHost(entries)
     denied_response = "failed find: '/etc/kafka': Permission denied\nend"
-    shell.responses[query_script("changes", 77, "/etc/kafka")] = (0, denied_response)
+    shell.responses[query_script("changes", JVM.pid, "/etc/kafka")] = (0, denied_response)
     host = Host(shell, "service kafka stop", "service kafka start", paths=["/etc/kafka"])
     change = host.preflight(JVM).change
     has_sudo = bool(entries)

@@ -492,6 +492,11 @@ def test_running_or_forgotten_unit_has_no_exit_to_report() -> None:
 def test_controlled_shutdown_is_detected_from_threads_or_the_unit(
     output: str, query: ProcessQuery, is_stopping: bool | None
 ) -> None:
+    """The node (PID 812) is stopping if its threads, the kernel or its systemd unit show that.
+
+    ``stopping`` says whether the JVM has a shutdown thread. The result is None if the host shows
+    too little to tell.
+    """
     assert choose(output, query).is_stopping is is_stopping
 
 
@@ -515,8 +520,8 @@ HIDDEN_JVM = Jvm(
     ("output", "jvm", "expected"),
     [
         (stat_output(pid=812), VISIBLE_JVM, PRESENT),
-        (stat_output(pid=812, state="Z"), VISIBLE_JVM, PRESENT),
-        (stat_output(pid=812, state="Z", threads=1), VISIBLE_JVM, ABSENT),
+        (stat_output(pid=812, state="Z"), VISIBLE_JVM, PRESENT),  # other threads still run
+        (stat_output(pid=812, state="Z", threads=1), VISIBLE_JVM, ABSENT),  # all have exited
         (stat_output(pid=812, ticks=490000), VISIBLE_JVM, ABSENT),  # the PID was reused
         (query_output(), VISIBLE_JVM, ABSENT),
         (stat_output(pid=812), JVM_OF_EARLIER_BOOT, ABSENT),
@@ -529,7 +534,7 @@ HIDDEN_JVM = Jvm(
         (query_output(["stat x"]), VISIBLE_JVM, UNKNOWN),
         (query_output(is_complete=False), VISIBLE_JVM, UNKNOWN),
         ("", VISIBLE_JVM, UNKNOWN),
-        (query_output(), Jvm(start_ms=0, uptime_ms=0, pid=812), UNKNOWN),
+        (query_output(), Jvm(start_ms=0, uptime_ms=0, pid=812), UNKNOWN),  # no identity is known
         (
             query_output(unit_lines()),
             Jvm(start_ms=0, uptime_ms=0, pid=812, identity=("another boot", INVOCATION)),
@@ -548,9 +553,10 @@ HIDDEN_JVM = Jvm(
 def test_process_presence_follows_its_identity_and_not_its_pid(
     output: str, jvm: Jvm, expected: Presence
 ) -> None:
-    """An identity is the boot ID with the PID and start tick, or with the unit's invocation.
+    """``jvm`` was seen earlier as PID 812, and ``output`` is what its host shows now.
 
-    By default, the sample outputs match the identities of `VISIBLE_JVM` and `HIDDEN_JVM`.
+    `VISIBLE_JVM` is recognised by its boot ID, PID and start time. `HIDDEN_JVM` is not in /proc,
+    and is recognised by its boot ID and systemd invocation. The outputs match both by default.
     """
     assert observe(output, jvm).presence is expected
 
@@ -591,8 +597,9 @@ def test_unit_name_is_parsed_only_from_a_simple_start_command() -> None:
 
 
 def test_systemd_time_span_is_parsed() -> None:
+    """A span that is unlimited, empty or weeks long yields None."""
     expected_seconds = {"1min 30s": 90.0, "5min": 300.0, "1h 2min 3.5s": 3723.5, "500ms": 0.5}
-    expected_seconds |= dict.fromkeys(("infinity", "", "1w 2d"))
+    expected_seconds |= {"infinity": None, "": None, "1w 2d": None}
     assert {span: seconds(span) for span in expected_seconds} == expected_seconds
 
 
@@ -658,22 +665,34 @@ OTHER_ADDRESS = ["node.id=1", "listeners=PLAINTEXT://n1-logs:9092"]
 @pytest.mark.parametrize(
     ("jvm", "unit_settings", "neighbour_settings", "is_refused"),
     [
-        (None, OTHER_PORT, OWN_LISTENERS, True),  # another port
-        (None, OTHER_ADDRESS, OWN_LISTENERS, True),
-        (None, OWN_LISTENERS, OTHER_PORT, False),
-        (None, [], OWN_LISTENERS, False),  # the unit's settings are unreadable
-        (None, OTHER_PORT, [], False),  # this restart may be changing the port
-        (Jvm(start_ms=0, uptime_ms=2_000_000, pid=900), [], [], True),
-        (Jvm(start_ms=0, uptime_ms=2_000_000, pid=812), OTHER_PORT, OWN_LISTENERS, False),
+        pytest.param(None, OTHER_PORT, OWN_LISTENERS, True, id="unit has another port"),
+        pytest.param(None, OTHER_ADDRESS, OWN_LISTENERS, True, id="unit has another address"),
+        pytest.param(None, OWN_LISTENERS, OTHER_PORT, False, id="unit has our listener"),
+        pytest.param(None, [], OWN_LISTENERS, False, id="settings of the unit are unreadable"),
+        pytest.param(None, OTHER_PORT, [], False, id="this restart may be changing the port"),
+        pytest.param(
+            Jvm(start_ms=0, uptime_ms=2_000_000, pid=900),
+            [],
+            [],
+            True,
+            id="metrics report the neighbour",
+        ),
+        pytest.param(
+            Jvm(start_ms=0, uptime_ms=2_000_000, pid=812),
+            OTHER_PORT,
+            OWN_LISTENERS,
+            False,
+            id="metrics override the listeners",
+        ),
     ],
 )
 def test_commands_for_another_clusters_node_with_the_same_id_are_refused(
     jvm: Jvm | None, unit_settings: list[str], neighbour_settings: list[str], is_refused: bool
 ) -> None:
-    """The commands control PID 812, so they are refused if the node is really PID 900.
+    """Two clusters have a node 1 on this host: PID 812 in the commands' unit, and PID 900.
 
-    The PID in the metrics (``jvm``) identifies the node. Without metrics, its listener n1:9092
-    does, which only `OWN_LISTENERS` has.
+    The commands are refused if our node is PID 900. The PID in the metrics (``jvm``) decides that.
+    Without metrics, our node's listener n1:9092 does, which only `OWN_LISTENERS` has.
     """
     neighbour = java_lines(
         900, group="/system.slice/kafka-logs.service", settings=neighbour_settings
@@ -694,14 +713,14 @@ def test_commands_for_another_clusters_node_with_the_same_id_are_refused(
 
 
 def test_stop_and_start_commands_for_different_nodes_are_refused() -> None:
-    """The stopped node would stay down.
+    """The start command's unit runs Kafka as PID 5, and the stop command may name another unit.
 
-    The start command's unit runs PID 5. `JVM_IN_CONTROLLER_UNIT` is another Kafka, with PID 900.
+    The commands are refused if that unit runs another Kafka (PID 900), which would stay down.
     """
-    launcher = java_lines(812, group=CONTROLLER_CGROUP, status=NO_MATCH)
+    non_kafka_jvm = java_lines(812, group=CONTROLLER_CGROUP, status=NO_MATCH)
     for stop_unit, neighbour_lines, is_refused in (
-        ("kafka-controller", [JVM_IN_CONTROLLER_UNIT, launcher], True),
-        ("kafka-controller", [launcher], False),  # another program
+        ("kafka-controller", [JVM_IN_CONTROLLER_UNIT, non_kafka_jvm], True),
+        ("kafka-controller", [non_kafka_jvm], False),
         ("kafka", [JVM_IN_CONTROLLER_UNIT], False),
     ):
         _, shell = broker_host(query_output(unit_lines(main=5), java_lines(5), *neighbour_lines))
@@ -723,7 +742,11 @@ def test_stop_and_start_commands_for_different_nodes_are_refused() -> None:
 def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker(
     stop_unit: str, settings: list[str], is_refused: bool
 ) -> None:
-    """Broker 1 is PID 812, in a container that the unit `kafka` starts."""
+    """The unit `kafka` starts broker 1 in Docker (PID 812). kafka-controller.service runs PID 900.
+
+    Stopping kafka-controller is refused if the ``settings`` of PID 900 show another node. The
+    presence is then `BLIND`: the node cannot be observed with these commands.
+    """
     neighbour_lines = java_lines(900, group=CONTROLLER_CGROUP, settings=settings)
     _, shell = broker_host(query_output(DOCKER_UNIT, DOCKER_JVM, neighbour_lines))
     commands = (f"systemctl stop {stop_unit}", "systemctl start kafka")
@@ -740,9 +763,10 @@ def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker(
 
 
 def test_a_unit_may_run_another_node_if_both_commands_are_for_it() -> None:
-    """The unit's stop command may stop both nodes, and its start command then starts both.
+    """Both commands name a unit that runs a controller (PID 812). Broker 1 (PID 900) is outside.
 
-    `check_node` returns the process unchanged if it accepts the commands.
+    That unit may stop and start both nodes, so `check_node` accepts the commands and returns the
+    process unchanged.
     """
     output = query_output(
         RUNNING_UNIT,
@@ -803,12 +827,13 @@ def test_neighbour_ids_and_shutdown_state_are_detected() -> None:
         ("kafka-controller", CONTROLLER_CGROUP, unit_lines(main=0, sub="exited"), False),
     ],
 )
-def test_start_command_for_a_leftover_unit_is_refused_with_any_metrics(
+def test_start_command_for_an_inactive_unit_is_refused_if_the_node_runs_in_another(
     stop_unit: str, group: str, start_unit: list[str], is_refused: bool
 ) -> None:
-    """The command would start the wrong unit, or none.
+    """The metrics report PID 812, which runs in ``group``. The start command names kafka.service.
 
-    The node (PID 812) runs in the cgroup ``group``. ``start_unit`` describes kafka.service.
+    The commands are refused if the node runs in the stop command's unit while kafka.service
+    (``start_unit``) is inactive. The start would then not bring back what was stopped.
     """
     jvm = Jvm(start_ms=0, uptime_ms=2_000_000, pid=812)
     commands = (f"systemctl stop {stop_unit}", "systemctl start kafka")
@@ -824,7 +849,11 @@ def test_start_command_for_a_leftover_unit_is_refused_with_any_metrics(
 
 
 def test_process_of_the_stop_unit_is_not_assumed_to_be_the_node() -> None:
-    """PID 900 runs in kafka-controller.service, but nothing shows that it is broker 1."""
+    """The stop command's unit runs PID 900, and the start command's unit is inactive.
+
+    There are either no metrics (None), or they report PID 812. Neither shows that PID 900 is broker
+    1, so the description must not claim that.
+    """
     _, shell = broker_host(query_output(INACTIVE_UNIT, JVM_IN_CONTROLLER_UNIT))
     shell.responses[query_script("process", 812)] = (0, stat_output(pid=812))
     commands = ("systemctl stop kafka-controller", "systemctl start kafka")
@@ -899,6 +928,10 @@ def test_only_the_exit_of_a_neighbour_reduces_the_lookalikes() -> None:
 
 
 def test_single_node_host_is_not_queried_for_neighbours() -> None:
+    """The preflight finds one process that looks like Kafka (a "lookalike"), which then exits.
+
+    There is no other node that the stop could have taken down, so no further query is sent.
+    """
     host, shell = broker_host(query_output(RUNNING_UNIT, KAFKA_JVM))
     host.preflight(jvm=None)
     shell.queries.clear()
@@ -972,10 +1005,13 @@ def test_unit_properties_are_read_without_command_arguments(
 
 
 def test_version_comes_from_the_libs_directory_until_it_changes(tmp_path: Path) -> None:
+    """The class path has only a wildcard, so the version comes from a jar in that directory."""
     libs = tmp_path / "kafka"
     libs.mkdir()
     (libs / "kafka_2.13-8.1.0-ccs.jar").touch()
     line = f"java -cp /opt/x.jar:{libs}/* kafka.Kafka"
+    # Print the running version with the directory's change time, and then the installed version.
+    # /proc/0 is a placeholder: an absolute class path needs no process to resolve it.
     script = f'{SCRIPT}\nsay_version /proc/0 \'{line}\'\ninstalled "$owner" "$folder"\n'
     output_lines = run_in_shell("sh", "sh -s", script).splitlines()
     changed_at = int(libs.stat().st_ctime)
@@ -1122,12 +1158,16 @@ def test_controlled_shutdown_is_detected_in_every_shell(
 
 
 def test_search_reads_only_part_of_a_large_properties_file(node: Node) -> None:
-    """Only the last 64 KiB of a response are kept."""
+    """The properties file has 240 kB, but only the last 64 KiB of a response are kept.
+
+    The response must stay well below that limit.
+    """
     node.file.write_text("node.id=4\n" * 20_000 + f"log.dirs={'/x' * 20_000}\n")
     output = run_query("sh", "search", "", node.main_class)
 
     assert f"file {node.file}" in output
     assert len(output) < 32 * 1024
+    # The file of a process that does not match the pattern is left out entirely.
     assert f"file {node.file}" not in run_query("sh", "search", "", "another[.]Program")
 
 
@@ -1135,6 +1175,10 @@ def test_search_reads_only_part_of_a_large_properties_file(node: Node) -> None:
 def test_read_on_a_hung_mount_times_out_and_skips_other_files(
     node: Node, shell: str, tmp_path: Path
 ) -> None:
+    """Two nodes run on a host on which every read of a properties file hangs.
+
+    The search gives up after the first read, and still reports both processes.
+    """
     main_class, file, _ = node
     file.write_text("process.roles=broker\n")
     # The fake `head` records each attempt to read a file, and hangs. `timeout` allows it 0.1 s.
@@ -1142,6 +1186,7 @@ def test_read_on_a_hung_mount_times_out_and_skips_other_files(
     head = tmp_path / "head"
     timeout = tmp_path / "timeout"
     real_head = shutil.which("head")
+    # Only a call with three arguments reads a file. Other calls go to the real `head`.
     head.write_text(
         f'#!/bin/sh\n[ $# = 3 ] || exec {real_head} "$@"\necho >> {attempt_log}\nexec sleep 600\n'
     )
@@ -1160,7 +1205,7 @@ def test_read_on_a_hung_mount_times_out_and_skips_other_files(
     assert attempt_log.read_text() == "\n"
 
     all_settings = [process.settings for process in host_facts.processes if process.matches]
-    # Neither file was read. ID 7 comes from an --override on the command line.
+    # Neither file was read. The fixture's node has `--override node.id=7`, and 0 means no ID.
     assert sorted(settings.node_id or 0 for settings in all_settings) == [0, 7]
     assert [settings.is_broker for settings in all_settings] == [None, None]
 

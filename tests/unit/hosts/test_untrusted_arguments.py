@@ -74,7 +74,11 @@ def all_queries():
 
 
 def test_no_query_passes_a_nodes_text_as_an_option(tmp_path):
-    """The node's paths and settings start with a dash. The log has "PROGRAM ARGUMENT" entries."""
+    """Every query runs against a node whose paths and settings start with a dash.
+
+    No program may get that text (`INJECTED_OPTION`) at the start of an argument, where it would be
+    an option. Wrappers on the PATH log each argument as "PROGRAM ARGUMENT".
+    """
     log = record_programs(tmp_path / "recorders")
     with hostile_node(tmp_path) as pid:
         settings = dict(parse(run_query("sh", "settings", pid)))

@@ -279,7 +279,10 @@ def test_concurrent_logins_to_one_host_are_limited() -> None:
 def test_login_waits_for_a_free_slot_until_the_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """`Turns.take` returns the function that releases a slot, or a no-op after a timeout."""
+    """All login slots of a host are taken. A login waits for one for ``patience`` seconds.
+
+    `take` returns ``release_slot`` if it got a slot, and another function if it gave up.
+    """
     monkeypatch.setattr(time, "monotonic", lambda: 0.0)
     slots = Turns()
     for _ in range(UNFINISHED):  # occupy every slot
@@ -294,6 +297,7 @@ def test_login_waits_for_a_free_slot_until_the_timeout(
             release_slot()
         return 0.0
 
+    # The clock stands still, so the login keeps waiting until a slot is released.
     monkeypatch.setattr(time, "monotonic", release_slot_after_third_wait)
     assert slots.take(patience=0.01) == release_slot
     assert wait_count == 3

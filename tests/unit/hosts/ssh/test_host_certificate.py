@@ -93,7 +93,7 @@ def test_invalid_host_certificate_is_rejected_with_the_reason() -> None:
     )
     for expected_reason, certificate in {
         "is for another key": make_certificate(OTHER_KEY),
-        "cannot be used": make_certificate(RSA_CA_KEY),
+        "cannot be used": make_certificate(RSA_CA_KEY),  # certifies a key of another type
         "is not a host certificate": make_certificate(purpose=SSHCertificateType.USER),
         "is for n2, n10, *.example": make_certificate(names=(b"n2", b"n10", b"*.example")),
         "is for n1, n1.example from 2027-": make_certificate(valid_after=NOW + 1),

@@ -283,7 +283,7 @@ def agent() -> Iterator[str]:
 def test_login_failure_lists_the_credentials_offered_and_withheld(
     tmp_path: Path, encrypted_key: Path, agent: str
 ) -> None:
-    """The agent holds a key with the comment me@laptop, and an ECDSA key without a comment."""
+    """Each login fails, and its error must say what was offered, or why something was not."""
 
     class ClosedTransport(FakeTransport):
         def is_active(self) -> bool:
@@ -295,23 +295,26 @@ def test_login_failure_lists_the_credentials_offered_and_withheld(
 
     key = write_key(tmp_path / "key")
     rejected_password = Secret(SECRET)
-    rejected_password.trial.end("n2", is_right=False)
+    rejected_password.trial.end("n2", is_right=False)  # host n2 has rejected it
     key_target = make_target(keys=(key,))
     agent_target = replace(make_target(), agent=agent, identities_only=False)
     withheld_text = "and the password was not sent: n2 already rejected it"
     for transport, host, password, expected_message in (
+        # No password. The agent has a key with a comment, and an ECDSA key without one.
         (
             FakeTransport(),
             agent_target,
             None,
             "the agent's me@laptop, the agent's ecdsa-sha2-nistp256",
         ),
+        # No password, and no passphrase for the only key.
         (
             FakeTransport(),
             make_target(keys=(encrypted_key,)),
             None,
             f"is encrypted: run ssh-add {encrypted_key}, or",
         ),
+        # The rejected password is withheld, with or without a key.
         (FakeTransport(), key_target, rejected_password, f"it refused {key}, {withheld_text}"),
         (
             FakeTransport(),
@@ -319,7 +322,9 @@ def test_login_failure_lists_the_credentials_offered_and_withheld(
             rejected_password,
             f"no key was available, {withheld_text}",
         ),
+        # The server supports none of our methods.
         (KerberosOnlyTransport(), key_target, Secret(SECRET), "it allows gssapi-with-mic"),
+        # There is nothing to offer, and the server has disconnected.
         (ClosedTransport(), make_target(), None, "no key or password was available"),
     ):
         assert expected_message in login_error(transport, host, Passwords(ssh=password))
@@ -429,6 +434,11 @@ def test_default_key_passphrase_is_prompted_only_as_a_last_resort(
 def test_passphrase_is_prompted_if_any_host_has_no_agent(
     tmp_path: Path, encrypted_key: Path, agent: str
 ) -> None:
+    """The only key file is an encrypted default key, which no IdentityFile names.
+
+    A host without an agent has no other way to log in, so the passphrase is prompted for. If every
+    host has an agent, the agent's keys may be enough, so there is no prompt.
+    """
     encryption = BestAvailableEncryption(SECRET.encode())
     key_not_in_agent = write_key(
         tmp_path / "id_rsa", PRIVATE_KEYS["rsa"], PrivateFormat.PKCS8, encryption
@@ -482,9 +492,10 @@ def test_no_key_is_offered_if_public_key_authentication_is_off(tmp_path: Path) -
 
 
 def test_second_factor_without_prompts_succeeds(tmp_path: Path) -> None:
-    """With nullok, PAM sends no prompt to a user who has no second factor.
+    """The server accepts the key, and then demands keyboard-interactive authentication.
 
-    If there is a prompt, the client disconnects, because a wrong code counts as a failed login.
+    If it sends no prompt, as PAM's nullok does, the login succeeds. If it prompts for a code, the
+    client disconnects without a reply, because a wrong code is recorded as a failed login.
     """
 
     class PromptlessTransport(FakeTransport):
@@ -495,7 +506,7 @@ def test_second_factor_without_prompts_succeeds(tmp_path: Path) -> None:
             self._is_authenticated = handler("", "", []) == []
             return []
 
-    class InteractiveTransport(PromptlessTransport):
+    class CodePromptTransport(PromptlessTransport):
         is_open = True
 
         def auth_interactive(self, user: str, handler: Callable[..., list[str]]) -> list[str]:
@@ -509,4 +520,4 @@ def test_second_factor_without_prompts_succeeds(tmp_path: Path) -> None:
     host = make_target(keys=(write_key(tmp_path / "key"),))
 
     assert not login_error(PromptlessTransport(), host, WITH_PASSPHRASE)
-    assert login_error(InteractiveTransport(), host, WITH_PASSPHRASE)
+    assert login_error(CodePromptTransport(), host, WITH_PASSPHRASE)

@@ -235,6 +235,7 @@ def test_refused_login_is_retried_immediately_only_for_a_start(
 
 
 def test_query_retries_the_login_10_s_after_a_refusal() -> None:
+    """Queries are sent at 0 s, 9.5 s and 10 s. Only the first and the last attempt a login."""
     clock = FakeClock()
     clock.time = 0.0  # the monotonic clock starts at 0 when the machine boots
     host = FakeHost(clock)

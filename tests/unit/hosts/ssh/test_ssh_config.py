@@ -192,7 +192,10 @@ def test_paths_that_ssh_leaves_unexpanded_are_expanded(home: Home) -> None:
 
 @needs_ssh
 def test_paths_are_not_expanded_twice(home: Home) -> None:
-    """OpenSSH 9.6 expands tokens in the path of RevokedHostKeys, but 9.2 does not."""
+    """ "%%" is an escaped "%". Expanding it twice would treat the resulting "%b" as a token.
+
+    Both results are correct, because OpenSSH 9.6 expands this path and 9.2 does not.
+    """
     assert str(home.resolve("RevokedHostKeys /a%%b").revoked_keys) in ("/a%b", "/a%%b")
 
 
@@ -364,7 +367,11 @@ def test_manual_ssh_command_names_the_files_of_an_overridden_home(home: Home) ->
 
 @needs_ssh
 def test_file_in_an_overridden_home_is_used_if_it_exists(home: Home) -> None:
-    """ssh expands ~ to the home directory in the passwd entry, even if $HOME differs."""
+    """$HOME is overridden, and two configured files are under the passwd entry's home directory.
+
+    That is what ssh expands ~ to. The file that exists under $HOME is taken from there, and the
+    other path stays as it is.
+    """
     existing_file = home.write("", name="there")
     account_ssh = Path(ACCOUNT.pw_dir, ".ssh")
     target = home.resolve(f"UserKnownHostsFile {account_ssh}/there {account_ssh}/missing")
@@ -382,8 +389,9 @@ def test_manual_ssh_command_omits_the_files_of_the_default_home(
 
 
 def test_overridden_home_without_ssh_files_is_ignored(tmp_path: Path) -> None:
+    """$HOME is an empty directory, so the home in the passwd entry (`ACCOUNT`) is used."""
     target = SshConfig({"HOME": str(tmp_path)}).host("n1")
-    assert target.typed() == "ssh n1"
+    assert target.typed() == "ssh n1"  # the command shown to the operator needs no options
     assert target.known_hosts[0] == Path(ACCOUNT.pw_dir, ".ssh/known_hosts")
 
 

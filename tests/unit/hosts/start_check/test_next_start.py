@@ -1,6 +1,7 @@
 """Which properties file, jars and overrides next_start.sh expects the next start to use.
 
-In paths, @ stands for the fake host's directory. tests/systemd/test_tarball.py uses real units.
+In paths, /TMP stands for the test's temporary directory.
+tests/systemd/test_tarball.py uses real units.
 """
 
 import os
@@ -15,10 +16,11 @@ from tests.support.local.query_script import run_query
 
 START_SCRIPT = "bin/kafka-server-start.sh"
 PROPERTIES = "config/server.properties"
-# This fake Java reports its stdin as the setting "file", and its arguments as "arguments".
+SCRIPT_AND_FILE = f"/TMP/new/{START_SCRIPT} /TMP/new/{PROPERTIES}"
+# This fake Java reports two settings: "file_content" is its stdin, and "java_arguments" is "$*".
 FAKE_JAVA = """#!/bin/sh
-printf 'check_%s\\n' begun "value file $(cat)" "value arguments $*" 'definitions eJwDAAAAAAE=' \\
-    'version 4' 'properties_changed 0' finished
+printf 'check_%s\\n' begun "value file_content $(cat)" "value java_arguments $*" \\
+    'definitions eJwDAAAAAAE=' 'version 4' 'properties_changed 0' finished
 """
 FAKE_SYSTEMCTL = """#!/bin/sh
 for word; do grep "^$word=" {unit}; done
@@ -59,15 +61,20 @@ class Host:
         file.write_text(text)
         file.chmod(0o755)
 
-    def start_old_release(self, file=f"@/old/{PROPERTIES}", jar="bin/../libs/kafka_2.13-4.jar"):
-        """Start a process from the old release, with `--override a=1`."""
-        arguments = ["-cp", self._expand(jar), "kafka.Kafka", self._expand(file)]
+    def start_old_release(
+        self,
+        file=f"/TMP/old/{PROPERTIES}",
+        class_path="bin/../libs/kafka_2.13-4.jar",
+        override="a=1",
+    ):
+        """Start a process that looks like Kafka, in the directory of the old release."""
+        arguments = ["-cp", self._expand(class_path), "kafka.Kafka", self._expand(file)]
         java = self.directory / "jvm/bin/java"
-        process = node_process(java, *arguments, "--override", "a=1", cwd=self.directory / "old")
+        process = node_process(java, *arguments, "--override", override, cwd=self.directory / "old")
         self.pid = self._stack.enter_context(process)
 
     def _expand(self, text):
-        return text.replace("@", str(self.directory))
+        return text.replace("/TMP", str(self.directory))
 
     def check_unit(self, *unit, is_stopped=False):
         """Run the start check against a systemd unit that consists of these lines."""
@@ -97,16 +104,19 @@ def host(tmp_path):
 @pytest.mark.parametrize(
     "unit",
     [
-        [f"ExecStart=@/new/{START_SCRIPT} @/new/{PROPERTIES}"],
-        [f"ExecStart=@/new/{START_SCRIPT} -daemon @/new/{PROPERTIES}", "ExecStartPre=@/format"],
-        [f"ExecStart=/bin/sh -c @/new/{START_SCRIPT} @/new/{PROPERTIES}>/var/log/kafka 2>&1"],
+        [f"ExecStart=/TMP/new/{START_SCRIPT} /TMP/new/{PROPERTIES}"],
+        [
+            f"ExecStart=/TMP/new/{START_SCRIPT} -daemon /TMP/new/{PROPERTIES}",
+            "ExecStartPre=/TMP/format",
+        ],
+        [f"ExecStart=/bin/sh -c /TMP/new/{START_SCRIPT} /TMP/new/{PROPERTIES}>/var/log/kafka 2>&1"],
         [
             f"ExecStart=/bin/sh -c kafka-storage.sh format -c {PROPERTIES} "
-            f"&& @/new/{START_SCRIPT} @/new/{PROPERTIES}"
+            f"&& /TMP/new/{START_SCRIPT} /TMP/new/{PROPERTIES}"
         ],
-        [f"ExecStart=/bin/bash -c cd @/kafka; exec {START_SCRIPT} {PROPERTIES}"],
-        [f"ExecStart=@/kafka/{START_SCRIPT} {PROPERTIES}", "WorkingDirectory=!@/kafka"],
-        [f"ExecStart=/usr/bin/java -Xmx1g -cp @/new/libs/* kafka.Kafka @/new/{PROPERTIES}"],
+        [f"ExecStart=/bin/bash -c cd /TMP/kafka; exec {START_SCRIPT} {PROPERTIES}"],
+        [f"ExecStart=/TMP/kafka/{START_SCRIPT} {PROPERTIES}", "WorkingDirectory=!/TMP/kafka"],
+        [f"ExecStart=/usr/bin/java -Xmx1g -cp /TMP/new/libs/* kafka.Kafka /TMP/new/{PROPERTIES}"],
     ],
     ids=[
         "start script",
@@ -119,14 +129,17 @@ def host(tmp_path):
     ],
 )
 def test_file_and_jars_of_the_unit_are_checked(host, unit, is_stopped):
-    """Every unit starts the release `new`. @ is the host's directory; @/kafka links to @/new."""
+    """Kafka runs from /TMP/old, and the unit now starts /TMP/new (or its symlink, /TMP/kafka).
+
+    However the command is written, the check must use the properties file and the jars of /TMP/new.
+    """
     host.start_old_release()
     settings = host.check_unit(*unit, is_stopped=is_stopped).settings
 
-    # The fake Java reports the content of the properties file, which is the release's name.
-    assert settings.values["file"] == "new"
-    assert settings.is_path_certain is True
-    assert f"{host.directory}/new/libs/* StartCheck" in settings.values["arguments"]
+    # Each release's properties file contains just the name of that release.
+    assert settings.values["file_content"] == "new"
+    assert settings.is_path_certain is True  # the unit names the file
+    assert f"{host.directory}/new/libs/* StartCheck" in settings.values["java_arguments"]
     assert os.path.samefile(settings.path, host.directory / "new" / PROPERTIES)
 
 
@@ -140,18 +153,21 @@ def test_file_and_jars_of_the_unit_are_checked(host, unit, is_stopped):
     ],
     ids=["no overrides", "plain overrides", "variable", "value with a space"],
 )
-def test_overrides_come_from_the_unit_if_they_are_plain(host, arguments, expected_suffix):
-    """If the unit's overrides cannot be parsed, the check keeps the old process's a=1."""
-    host.start_old_release()
-    unit = f"ExecStart=/bin/sh -c @/new/{START_SCRIPT} @/new/{PROPERTIES} {arguments}"
+def test_overrides_come_from_the_unit_if_they_can_be_parsed(host, arguments, expected_suffix):
+    """Kafka ran with `--override a=1`, and the unit now passes ``arguments`` instead.
+
+    The check uses the unit's overrides. If it cannot parse them, it falls back to a=1.
+    """
+    host.start_old_release(override="a=1")
+    unit = f"ExecStart=/bin/sh -c /TMP/new/{START_SCRIPT} /TMP/new/{PROPERTIES} {arguments}"
     settings = host.check_unit(unit, is_stopped=True).settings
 
-    assert settings.values["file"] == "new"
-    assert settings.values["arguments"].endswith(expected_suffix)
+    assert settings.values["file_content"] == "new"  # the content of the new release's file
+    assert settings.values["java_arguments"].endswith(expected_suffix)
 
 
 @pytest.mark.parametrize(
-    ("line", "is_refused"),
+    ("extra_line", "is_broken"),
     [
         ("PrivateTmp=no", True),
         ("ExecStartPre=/bin/sh -c ulimit -n 9; A=b /bin/rm -f /data/.lock 2>&1", True),
@@ -160,32 +176,40 @@ def test_overrides_come_from_the_unit_if_they_are_plain(host, arguments, expecte
     ],
     ids=["unrelated setting", "commands that create no file", "template renderer", "bind mount"],
 )
-def test_missing_file_is_refused_unless_the_start_may_provide_it(host, line, is_refused):
-    """config/kraft/server.properties does not exist. If not refused, it is left unchecked."""
+def test_missing_file_is_refused_unless_the_start_may_provide_it(host, extra_line, is_broken):
+    """The unit names a properties file that does not exist, and has one extra line.
+
+    If that line may create or mount the file, the configuration is reported as unchecked.
+    Otherwise, the start would fail, so it is reported as broken.
+    """
     host.start_old_release()
     result = host.check_unit(
-        f"ExecStart=@/kafka/{START_SCRIPT} @/kafka/config/kraft/server.properties", line
+        f"ExecStart=/TMP/kafka/{START_SCRIPT} /TMP/kafka/config/kraft/server.properties", extra_line
     )
 
-    assert ("kafka/config/kraft/server.properties" in result.broken) == is_refused
-    assert result.settings is None
-    assert bool(result.unchecked) != is_refused
+    assert ("kafka/config/kraft/server.properties" in result.broken) == is_broken
+    assert result.settings is None  # no settings were read in either case
+    assert bool(result.unchecked) != is_broken
 
 
 @pytest.mark.parametrize(
     "unit",
     [
-        [f"ExecStart=@/new/{START_SCRIPT} @/new/{PROPERTIES}", "ExecStartPre=@/render"],
-        [f"ExecStart=/bin/bash -c source @/render && exec @/new/{START_SCRIPT} @/new/{PROPERTIES}"],
+        [f"ExecStart=/TMP/new/{START_SCRIPT} /TMP/new/{PROPERTIES}", "ExecStartPre=/TMP/render"],
+        [f"ExecStart=/bin/bash -c source /TMP/render && exec {SCRIPT_AND_FILE}"],
         [
-            f"ExecStart=/bin/sh -c cp /etc/a @/new/{PROPERTIES} "
-            f"&& @/new/{START_SCRIPT} @/new/{PROPERTIES}"
+            f"ExecStart=/bin/sh -c cp /etc/a /TMP/new/{PROPERTIES} "
+            f"&& /TMP/new/{START_SCRIPT} /TMP/new/{PROPERTIES}"
         ],
     ],
     ids=["ExecStartPre renders it", "a sourced script renders it", "the command copies it"],
 )
 def test_new_file_that_the_start_generates_is_not_checked(host, unit):
-    """Until the start generates the file, that path holds Kafka's sample configuration."""
+    """The unit starts a new release, and first writes that release's properties file.
+
+    Until then, the file is only Kafka's sample, so the check is skipped. The script /TMP/render
+    writes server.properties from a template.
+    """
     host.start_old_release()
     result = host.check_unit(*unit)
 
@@ -198,89 +222,127 @@ def test_new_file_that_the_start_generates_is_not_checked(host, unit):
 def test_generated_file_is_checked_unless_a_link_has_been_switched(
     host, running_version, is_checked, is_stopped
 ):
-    """The symlink leads to version 4, so it has been switched if the process runs version 3."""
+    """The unit generates its properties file, and starts version 4 through the symlink /TMP/kafka.
+
+    If version 4 is already running, its start has generated the file, so the file is checked. If
+    version 3 is running, the symlink was switched since. The file is then still the sample of the
+    new release, and is not checked.
+    """
     host.start_old_release(
-        file=f"@/kafka/{PROPERTIES}", jar=f"@/kafka/libs/kafka_2.13-{running_version}.jar"
+        file=f"/TMP/kafka/{PROPERTIES}",
+        class_path=f"/TMP/kafka/libs/kafka_2.13-{running_version}.jar",
     )
-    unit = (f"ExecStart=@/kafka/{START_SCRIPT} @/kafka/{PROPERTIES}", "ExecStartPre=@/render")
+    unit = (
+        f"ExecStart=/TMP/kafka/{START_SCRIPT} /TMP/kafka/{PROPERTIES}",
+        "ExecStartPre=/TMP/render",
+    )
     result = host.check_unit(*unit, is_stopped=is_stopped)
 
     assert (result.settings is not None) == is_checked
 
 
 def test_file_outside_the_release_is_checked_although_the_unit_edits_it(host):
-    """The upgrade from version 3 does not replace this file, so its content ("a") is checked."""
-    (host.directory / "a.properties").write_text("a")
-    host.start_old_release(file="@/a.properties", jar="@/kafka/libs/kafka_2.13-3.jar")
+    """Kafka is upgraded from version 3 to 4, and the unit edits the properties file at each start.
+
+    The file is outside the release, so the upgrade has not replaced it with a sample. Its current
+    content is checked.
+    """
+    content = "a"
+    (host.directory / "a.properties").write_text(content)
+    host.start_old_release(file="/TMP/a.properties", class_path="/TMP/kafka/libs/kafka_2.13-3.jar")
     unit = (
-        f"ExecStart=@/kafka/{START_SCRIPT} @/a.properties",
-        "ExecStartPre=/bin/sed -i 1d @/a.properties",
+        f"ExecStart=/TMP/kafka/{START_SCRIPT} /TMP/a.properties",
+        "ExecStartPre=/bin/sed -i 1d /TMP/a.properties",
     )
 
-    assert host.check_unit(*unit, is_stopped=True).settings.values["file"] == "a"
+    assert host.check_unit(*unit, is_stopped=True).settings.values["file_content"] == content
 
 
 @pytest.mark.parametrize(
     "start_command",
     [
-        f"/usr/bin/nohup @/kafka/{START_SCRIPT}",
-        f"/bin/bash -c source /etc/profile && cd @ ; exec @/kafka/{START_SCRIPT}",
-        "/usr/bin/java -Xmx1g -cp @/kafka/libs/* kafka.Kafka",
+        pytest.param(f"/usr/bin/nohup /TMP/kafka/{START_SCRIPT}", id="nohup"),
+        pytest.param(
+            f"/bin/bash -c source /etc/profile && cd /TMP ; exec /TMP/kafka/{START_SCRIPT}",
+            id="shell that only sets up the environment",
+        ),
+        pytest.param(
+            "/usr/bin/java -Xmx1g -cp /TMP/kafka/libs/* kafka.Kafka", id="java without a script"
+        ),
     ],
 )
 def test_missing_file_is_refused_if_the_start_command_cannot_generate_it(host, start_command):
+    """The unit names a missing file, and nothing that runs before Kafka could create it."""
     host.start_old_release()
-    assert host.check_unit(f"ExecStart={start_command} @/kafka/missing.properties").broken
+    assert host.check_unit(f"ExecStart={start_command} /TMP/kafka/missing.properties").broken
 
 
 @pytest.mark.parametrize(
-    ("file", "is_certain"),
+    ("running_file", "is_same_at_next_start"),
     [
-        (PROPERTIES, False),
-        (f"@/old/{PROPERTIES}", False),
-        (f"@/kafka/{PROPERTIES}", True),
-        ("@/a.properties", True),
+        pytest.param(PROPERTIES, False, id="relative to the working directory"),
+        pytest.param(f"/TMP/old/{PROPERTIES}", False, id="inside the old release"),
+        pytest.param(
+            f"/TMP/kafka/{PROPERTIES}", True, id="through the symlink to the current release"
+        ),
+        pytest.param("/TMP/a.properties", True, id="outside any release"),
     ],
 )
 @pytest.mark.parametrize(
-    "command", ["/etc/init.d/kafka start", f"@/kafka/{START_SCRIPT} ${{FILE}}"]
+    "command",
+    ["/etc/init.d/kafka start", f"/TMP/kafka/{START_SCRIPT} ${{FILE}}"],
+    ids=["init script", "file in a variable"],
 )
-def test_path_is_uncertain_if_an_opaque_command_may_use_another_file(
-    host, command, file, is_certain
+def test_next_start_may_read_another_file_if_the_unit_names_none(
+    host, command, running_file, is_same_at_next_start
 ):
-    """Neither command reveals its properties file, so the running process's ``file`` is used.
+    """The unit's command does not show its properties file, so the running process's is checked.
 
-    A relative path, or a path into one of several releases, may change at the next start. A path
-    through the symlink @/kafka, or outside any release, stays the same.
+    The host has two releases, and the next start may use the other one. ``is_path_certain`` must be
+    true only if that start would still read the same path.
     """
     (host.directory / "a.properties").write_text("a")
-    host.start_old_release(file)
-    assert host.check_unit(f"ExecStart={command}").settings.is_path_certain == is_certain
+    host.start_old_release(file=running_file)
+    settings = host.check_unit(f"ExecStart={command}").settings
+
+    assert settings.is_path_certain == is_same_at_next_start
 
 
-def test_file_in_the_only_release_is_certain(host):
-    """Without its start script, `new` is not a release that the init script could switch to."""
-    (host.directory / "new" / START_SCRIPT).unlink()
+def test_next_start_reads_the_same_file_if_there_is_only_one_release(host):
+    """An init script starts Kafka, so the unit does not show the properties file.
+
+    With no other release to switch to, the next start must read the running process's file.
+    """
+    (host.directory / "new" / START_SCRIPT).unlink()  # leaves `old` as the only release
     host.start_old_release()
     assert host.check_unit("ExecStart=/etc/init.d/kafka start").settings.is_path_certain
 
 
 def test_relative_class_path_is_found_after_the_process_has_exited(host):
-    """The process runs in the directory `old`, with a class path under bin/../libs."""
-    host.start_old_release(PROPERTIES)
+    """Kafka ran in the directory /TMP/old with a relative class path, and the unit names no jars.
+
+    The check after the stop must still resolve the class path against that directory.
+    """
+    host.start_old_release(file=PROPERTIES, class_path="bin/../libs/kafka_2.13-4.jar")
     settings = host.check_unit("ExecStart=/usr/local/bin/run-kafka", is_stopped=True).settings
-    assert f"{host.directory}/old/libs/* StartCheck" in settings.values["arguments"]
+    assert f"{host.directory}/old/libs/* StartCheck" in settings.values["java_arguments"]
 
 
 @pytest.mark.parametrize("is_stopped", [False, True], ids=["running", "stopped"])
 def test_new_confluent_release_is_checked_with_its_own_jars(host, is_stopped):
+    """Confluent Platform 7 runs from /TMP/cp7, and the unit now starts version 8 from /TMP/cp8.
+
+    The check moves each cp7 entry of the class path to cp8, and keeps /plugins as it is.
+    """
     for release in ("cp7", "cp8"):
         host.write(f"{release}/bin/kafka-server-start", START_SCRIPT_TEXT)
         host.write(f"{release}/share/java/kafka/kafka_2.13-4.jar", "")
-    old_jars = "@/cp7/bin/../share/java"
-    host.start_old_release(jar=f"/plugins/*:{old_jars}/kafka/*:{old_jars}/confluent-telemetry/*")
-    unit = f"ExecStart=@/cp8/bin/kafka-server-start @/new/{PROPERTIES}"
-    arguments = host.check_unit(unit, is_stopped=is_stopped).settings.values["arguments"]
+    old_jars = "/TMP/cp7/bin/../share/java"
+    host.start_old_release(
+        class_path=f"/plugins/*:{old_jars}/kafka/*:{old_jars}/confluent-telemetry/*"
+    )
+    unit = f"ExecStart=/TMP/cp8/bin/kafka-server-start /TMP/new/{PROPERTIES}"
+    arguments = host.check_unit(unit, is_stopped=is_stopped).settings.values["java_arguments"]
     new_jars = f"{host.directory}/cp8/share/java"
 
     assert f":/plugins/*:{new_jars}/kafka/*:{new_jars}/confluent-telemetry/*:" in arguments
@@ -288,13 +350,17 @@ def test_new_confluent_release_is_checked_with_its_own_jars(host, is_stopped):
 
 
 def test_unrelated_program_does_not_select_the_jars_of_a_confluent_package(host):
-    """A Confluent package keeps its scripts in /usr/bin, but nohup is not one of them."""
+    """The unit runs /usr/bin/nohup on a host that also has Confluent's jars under /usr/share.
+
+    A Kafka script in /usr/bin would select those jars. nohup is no such script, so the check keeps
+    the jars of the running release.
+    """
     host.write("usr/bin/nohup", "")
     host.write("usr/share/java/kafka/kafka_2.13-4.jar", "")
     host.start_old_release()
-    settings = host.check_unit("ExecStart=@/usr/bin/nohup run-kafka").settings
+    settings = host.check_unit("ExecStart=/TMP/usr/bin/nohup run-kafka").settings
 
-    assert "/old/libs/* StartCheck" in settings.values["arguments"]
+    assert "/old/libs/* StartCheck" in settings.values["java_arguments"]
 
 
 @pytest.mark.parametrize(
@@ -316,39 +382,48 @@ def test_unrelated_program_does_not_select_the_jars_of_a_confluent_package(host)
     ],
 )
 def test_format_command_may_have_continuation_lines(host, lines, is_checked):
-    """The file is checked if ExecStartPre only formats storage, but not if it writes the file."""
+    """ExecStartPre runs a script whose ``lines`` are joined by backslashes.
+
+    The properties file is checked if the script only passes it to `kafka-storage.sh format`. It is
+    not checked if envsubst will overwrite it.
+    """
     host.write("format", " \\\n    ".join(lines))
     host.start_old_release()
     result = host.check_unit(
-        f"ExecStart=@/new/{START_SCRIPT} @/new/{PROPERTIES}", "ExecStartPre=@/format"
+        f"ExecStart=/TMP/new/{START_SCRIPT} /TMP/new/{PROPERTIES}", "ExecStartPre=/TMP/format"
     )
 
     assert (result.settings is not None) == is_checked
 
 
-def check_arguments_after_stop(host, command):
-    """Return the arguments that the Java check gets if the unit runs ``command``.
-
-    In the command, {} stands for the start script followed by the properties file.
-    """
-    host.start_old_release()
-    unit = "ExecStart=" + command.format(f"@/new/{START_SCRIPT} @/new/{PROPERTIES}")
-    return host.check_unit(unit, is_stopped=True).settings.values["arguments"]
+def check_arguments_after_stop(host, command, *, old_override):
+    """Return the check's arguments if Kafka had ``old_override`` and the unit has ``command``."""
+    host.start_old_release(override=old_override)
+    unit = f"ExecStart={command}"
+    return host.check_unit(unit, is_stopped=True).settings.values["java_arguments"]
 
 
 @pytest.mark.parametrize(
     "script",
     [
-        'exec /opt/kafka/bin/kafka-server-start.sh "$@" --override a=1',
-        'exec /usr/local/bin/run-kafka "$@"',
-        START_SCRIPT_TEXT.replace('"$@"', '"$@" $OVERRIDES'),
-        f'set -- "$@" $OVERRIDES\n{START_SCRIPT_TEXT}',
+        pytest.param(
+            'exec /opt/kafka/bin/kafka-server-start.sh "$@" --override a=1',
+            id="adds the override",
+        ),
+        pytest.param('exec /usr/local/bin/run-kafka "$@"', id="runs an unknown program"),
+        pytest.param(START_SCRIPT_TEXT.replace('"$@"', '"$@" $OVERRIDES'), id="appends a variable"),
+        pytest.param(f'set -- "$@" $OVERRIDES\n{START_SCRIPT_TEXT}', id="changes its arguments"),
     ],
 )
 def test_override_that_a_wrapper_may_add_is_kept(host, script):
-    """The old process had the override a=1, which may have come from the wrapper script."""
+    """Kafka ran with a=1. The unit passes only b=2, but to a customised kafka-server-start.sh.
+
+    That script may be what adds a=1, so the check applies both overrides.
+    """
     host.write(f"new/{START_SCRIPT}", script)
-    arguments = check_arguments_after_stop(host, "{} --override b=2")
+    arguments = check_arguments_after_stop(
+        host, f"{SCRIPT_AND_FILE} --override b=2", old_override="a=1"
+    )
 
     assert "a=1" in arguments
     assert "b=2" in arguments
@@ -357,35 +432,67 @@ def test_override_that_a_wrapper_may_add_is_kept(host, script):
 @pytest.mark.parametrize(
     "command",
     [
-        "/bin/bash {} --override super.users=User:a;User:b --override a=1",
-        "/bin/bash {} --override b=x|y --override a=1",
-        "/bin/sh -c {} > log --override a=1",
-        "/bin/sh -c {} 2>&1 $OVERRIDES",
-        '/bin/sh -c exec "$0" "$1" --override a=1 {}',
-        "/usr/local/bin/with-overrides {}",
+        pytest.param(
+            f"/bin/bash {SCRIPT_AND_FILE} --override super.users=User:a;User:b --override a=1",
+            id="after a literal semicolon",
+        ),
+        pytest.param(
+            f"/bin/bash {SCRIPT_AND_FILE} --override b=x|y --override a=1",
+            id="after a literal pipe",
+        ),
+        pytest.param(
+            f"/bin/sh -c {SCRIPT_AND_FILE} > log --override a=1", id="after a redirection"
+        ),
+        pytest.param(f"/bin/sh -c {SCRIPT_AND_FILE} 2>&1 $OVERRIDES", id="in a variable"),
+        pytest.param(
+            f'/bin/sh -c exec "$0" "$1" --override a=1 {SCRIPT_AND_FILE}', id="before the script"
+        ),
+        pytest.param(
+            f"/usr/local/bin/with-overrides {SCRIPT_AND_FILE}", id="from an unknown wrapper"
+        ),
     ],
 )
 def test_override_elsewhere_in_the_command_is_kept(host, command):
-    """The old process had the override a=1, and each command may still pass it to Kafka."""
-    assert "a=1" in check_arguments_after_stop(host, command)
+    """Kafka ran with a=1, and the unit may still pass it in a way that is easy to miss.
+
+    The check must keep applying that override.
+    """
+    assert "a=1" in check_arguments_after_stop(host, command, old_override="a=1")
 
 
 @pytest.mark.parametrize(
     "command",
     [
-        "{}",
-        "/bin/bash {} --override super.users=User:a;User:b",
-        "/bin/bash -l -ec . /etc/profile; A=b exec {} > $LOGS/kafka 2>&1",
-        "/usr/bin/nice -n 5 {}",
-        "/usr/bin/sudo -u kafka {}",
-        f"/usr/bin/java -cp @/new/libs/* kafka.Kafka @/new/{PROPERTIES}",
-        f"@/new/bin/kafka-run-class.sh -name kafkaServer kafka.Kafka @/new/{PROPERTIES}",
+        pytest.param(SCRIPT_AND_FILE, id="start script"),
+        pytest.param(
+            f"/bin/bash {SCRIPT_AND_FILE} --override super.users=User:a;User:b",
+            id="another override",
+        ),
+        pytest.param(
+            f"/bin/bash -l -ec . /etc/profile; A=b exec {SCRIPT_AND_FILE} > $LOGS/kafka 2>&1",
+            id="login shell",
+        ),
+        pytest.param(f"/usr/bin/nice -n 5 {SCRIPT_AND_FILE}", id="nice"),
+        pytest.param(f"/usr/bin/sudo -u kafka {SCRIPT_AND_FILE}", id="sudo"),
+        pytest.param(
+            f"/usr/bin/java -cp /TMP/new/libs/* kafka.Kafka /TMP/new/{PROPERTIES}",
+            id="java without a script",
+        ),
+        pytest.param(
+            f"/TMP/new/bin/kafka-run-class.sh -name kafkaServer kafka.Kafka /TMP/new/{PROPERTIES}",
+            id="kafka-run-class",
+        ),
     ],
 )
 def test_override_removed_from_the_unit_is_dropped(host, command):
-    """The old process had the override a=1, but none of these commands can pass it to Kafka."""
+    """Kafka ran with a=1, but the unit no longer has it, and runs no program that could add it.
+
+    The next start will not have that override, so the check must not apply it.
+    """
+    # Like Kafka's own script, this one passes its arguments on unchanged.
     host.write("new/bin/kafka-run-class.sh", '  exec "$JAVA" -cp "$CLASSPATH" $KAFKA_OPTS "$@"')
-    arguments = check_arguments_after_stop(host, command)
+    arguments = check_arguments_after_stop(host, command, old_override="a=1")
 
     assert "a=1" not in arguments
+    # This flag would make the check apply the overrides of the old process.
     assert "keep_overrides" not in arguments

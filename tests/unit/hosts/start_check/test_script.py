@@ -121,6 +121,11 @@ PRINT_ARGUMENTS_SCRIPT = '#!/bin/sh\ncat > /dev/null\necho "check_arguments $*"\
 
 @needs_root
 def test_login_that_cannot_switch_user_runs_only_root_owned_programs() -> None:
+    """The node runs as root, and the check runs as an ordinary user.
+
+    The check loads only Kafka's libs directory, without own.jar, and only if nobody but root can
+    change that directory.
+    """
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name).resolve()
         directory.chmod(0o755)
@@ -144,7 +149,7 @@ def test_login_that_cannot_switch_user_runs_only_root_owned_programs() -> None:
 
     # The class path has the resolved directory, because a symlink could change after the check.
     assert f"/check.jar:{directory}/libs/* StartCheck " in safe_output
-    assert "owner" not in safe_output
+    assert "owner" not in safe_output  # the flag for a check that runs as the node's user
     assert "\nunchecked users other than root can change Kafka's program" in unsafe_output
 
 
@@ -205,6 +210,7 @@ def test_another_java_is_used_if_an_update_removed_the_running_one(node: FakeNod
 
 
 def test_program_that_is_not_java_is_never_run(node: FakeNode) -> None:
+    """The node's bin/java turns out to be a symlink to a program with another name."""
     tool = node.java.rename(node.directory / "tool")
     node.java.symlink_to(tool)
 
@@ -254,6 +260,7 @@ def test_a_program_is_safe_if_only_root_can_change_it(tmp_path: Path) -> None:
     ["", "Error: Could not create the JVM", "check_begun", "check_broken a\ncheck_finished"],
 )
 def test_incomplete_output_is_unchecked(node: FakeNode, output: str) -> None:
+    """Java's output lacks check_begun, check_finished or both, so none of it is trusted."""
     result = node.check(output)
 
     assert result.unchecked
@@ -295,7 +302,11 @@ def test_check_is_repeated_only_after_a_change(node: FakeNode) -> None:
 
 
 def test_rejected_key_store_is_checked_again_although_no_file_changed(node: FakeNode) -> None:
-    """The fix may be a file that did not exist, and so is not in the fingerprint."""
+    """The first check rejects the key store of listener A, with the message "no".
+
+    The second check must run Java again instead of reusing that result. The fix may be a new file,
+    which the comparison of known files would miss.
+    """
     rejected_result = node.check(
         "check_begun\ncheck_listener A server\ncheck_rejection no\ncheck_finished"
     )
@@ -332,13 +343,22 @@ def test_changed_java_jar_or_properties_file_is_detected(node: FakeNode) -> None
 @pytest.mark.parametrize(
     "unit",
     [
-        "",
-        "ExecStartPre={{ path={script} ; argv[]={script} }}",
-        "ExecStart={{ path=/bin/sh ; argv[]=/bin/sh -c {script} && exec start.sh }}",
+        pytest.param("", id="script is the start command"),
+        pytest.param(
+            "ExecStartPre={{ path={script} ; argv[]={script} }}", id="script in ExecStartPre"
+        ),
+        pytest.param(
+            "ExecStart={{ path=/bin/sh ; argv[]=/bin/sh -c {script} && exec start.sh }}",
+            id="script in ExecStart",
+        ),
     ],
 )
 def test_start_script_may_prepare_a_new_directory(node: FakeNode, unit: str) -> None:
-    """The flag needs_format requires formatted log directories, unless the start formats them."""
+    """A script runs at the node's start, and either does nothing or formats the log directories.
+
+    Only if it does nothing does the check get the flag needs_format, which requires directories
+    that are already formatted.
+    """
     (node.directory / "java_output").write_text(PASSING_OUTPUT)
     script = node.directory / "prepare.sh"
     write_script(node.directory / "bin/systemctl", f"echo '{unit.format(script=script)}'")
@@ -465,7 +485,11 @@ def test_a_java_that_is_too_old_is_fatal_unless_the_next_start_may_use_another(
 
 
 def test_an_edited_kafka_server_start_may_choose_a_newer_java(node: FakeNode) -> None:
-    """The check cannot tell which Java the script picks, so it only names the candidate."""
+    """The running Java is too old, a newer one is installed, and the start script sets JAVA_HOME.
+
+    The check cannot tell which Java the script picks. It reports the node as unchecked instead of
+    broken, and names the newer Java.
+    """
     java = install_new_java(node.directory)
     write_script(node.directory / "kafka-server-start.sh", f"export JAVA_HOME={java.parents[1]}")
     result = check_with_old_java(node, unit="Environment=")
@@ -504,7 +528,11 @@ def test_the_configuration_can_be_checked_after_the_process_has_exited(tmp_path:
 def test_a_missing_log_directory_is_not_fatal_after_a_reboot(
     node: FakeNode, has_rebooted: bool
 ) -> None:
-    """The disk may be mounted later than sshd starts, in which case a retry succeeds."""
+    """A stopped node is checked, with or without a reboot since its process was recorded.
+
+    After a reboot, the log directories need not exist yet: their disk may be mounted after sshd
+    starts.
+    """
     (node.directory / "java_output").write_text(PASSING_OUTPUT)
     launch_details = [value for _, value in parse(run_query("sh", "launch", node.pid))]
     if has_rebooted:
