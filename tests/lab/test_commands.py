@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.clusters.lab_rolls import QUICK_CHECKS, ROLL_TIMEOUT, STEP_TIMEOUT, roll
 
+from .cache import LabCache
 from .command import ExitCode
 from .daemon import wait_for
 from .fault_matrix_run import START
@@ -102,12 +103,13 @@ def test_no_broker_is_stopped_while_the_check_command_fails(
 
 
 def test_impossible_downgrade_is_reported_before_the_start(
-    kraft_lab: KraftLab,
+    kraft_lab: KraftLab, lab_cache: LabCache
 ) -> None:
     """Broker 1 is downgraded from Kafka 4.4 to 4.1, which cannot read the cluster's newer metadata
     format. The tool must warn before it tries the start, and name the version to reinstall."""
     host = kraft_lab.hosts[0]
     arguments = ("--unhealthy-time-limit", "20", "--broker-ids", "1")
+    lab_cache.discard_after_test()  # broker 1 is left with jars that cannot start
     old_jars = fetch_jars("4.1").directory
     new_jars = fetch_jars("4.4").directory
     # A symlink to a directory of jars stands in for the installed package.
