@@ -223,8 +223,7 @@ def stop_times(host: Host) -> list[float]:
 
 
 def are_down_brokers_reported(fault_run: FaultMatrixRun, result: CompletedRun) -> bool:
-    """Return whether every broker that the run stopped is up again, unless the exit code already
-    alerts the operator."""
+    """Return False if the run left a broker down, and its exit code does not say so."""
     stopped_ids = [host.id for host in fault_run.lab.hosts if host.call_times(STOP)]
     down = observed_outcome(fault_run.lab, result).down
     return result.exit_code in (ExitCode.BROKER_DOWN, KILLED) or not any(

@@ -753,7 +753,8 @@ def test_login_module_that_the_jvm_allows_is_not_refused_for_a_restricted_login(
     entry = f"{JAAS}com.sun.security.auth.module.JndiLoginModule required;"
     assert node.check(SASL_LISTENER, entry) == "ok"
 
-    # As another user, the check must report the module as unchecked instead of broken.
+    # A restricted SSH user runs the check without the broker's JVM options, so the result must be
+    # unchecked instead of broken.
     # FORCE_RECHECK adds a comment to the file, so that the cached result is not reused.
     log_in_as_restricted_user(node)
     assert node.check(SASL_LISTENER, entry, FORCE_RECHECK) == f"unchecked: {SETTINGS}"

@@ -173,7 +173,9 @@ def test_broker_with_broken_metrics_is_not_reported_as_down() -> None:
         replace(THREE_BROKERS, unhealthy_time_limit_s=60.0, faults=(metrics_outage,))
     )
 
-    assert run.result.exit_code == 4  # stopped early; 5 would mean that a broker may be down
+    assert (
+        run.result.exit_code == ExitStatus.ENDED_EARLY
+    )  # stopped early; 5 would mean that a broker may be down
     assert run.world.stopped_ids == [1, 2]
 
 

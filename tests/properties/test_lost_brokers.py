@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from kafka_rolling_restart.errors import ExitStatus
 from tests.simulation.clock import FOREVER
 from tests.simulation.schedule import (
     KRAFT,
@@ -55,7 +56,7 @@ def test_failed_start_is_not_retried_if_kafka_rejects_the_configuration(cluster,
 
     ending = world.ending
 
-    assert result.exit_code == 5
+    assert result.exit_code == ExitStatus.BROKER_DOWN
     assert ending.code == "broker-cannot-start"
     assert "Kafka rejects its configuration: No security protocol defined" in ending.message
     assert len(world.starts) == 1
@@ -72,7 +73,7 @@ def test_a_harmless_sudo_warning_is_not_quoted_as_the_cause():
         )
     )
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
     assert "unable to resolve" not in world.output
 
 
@@ -124,7 +125,7 @@ def test_the_guard_stays_until_the_broker_has_joined_the_cluster(
 
     broker.launch = launch_with_registration_timeout
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
     world.clock.sleep(600)
     assert broker.registered
 
@@ -152,7 +153,7 @@ def test_a_broker_whose_metrics_never_come_back_is_not_reported_as_down(uses_exp
 
     ending = world.ending
 
-    assert result.exit_code == 4
+    assert result.exit_code == ExitStatus.ENDED_EARLY
     assert ending.code == "no-metrics"
     assert ending.commands == ("resume 2",)
     assert "is running and registered again, but its metrics are missing" in ending.message

@@ -110,7 +110,8 @@ class BrokerBehaviour(CompactRepr):
     uses_openrc: bool = False  # OpenRC manages the broker, and gives up on stopping it
     needs_zookeeper: bool = False  # it exits if it cannot register within SESSION_S of its launch
     stop: CommandBehaviour = CommandBehaviour(exits_after_s=3.0)
-    start_attempts: tuple[CommandBehaviour, ...] = ()  # the first start commands; later ones work
+    # One entry for each start attempt, in order. Any further attempt succeeds: see `every_attempt`.
+    start_attempts: tuple[CommandBehaviour, ...] = ()
     clock_jump_s: float = 0.0  # how far the host's clock jumps forward before each launch
     is_process_visible: bool = True  # whether ps shows the process
     # How long the broker's JMXProxy caches responses, if the cache cannot be cleared.

@@ -198,8 +198,9 @@ def test_lag_above_its_earlier_low_is_not_reported_as_catching_up(lags, is_catch
     assert ("catching up" in catch_up.description) == is_catching_up
 
 
-def test_a_replica_that_flaps_is_not_making_progress_forever():
-    cycle = [900, 100, None]  # the replica falls behind, catches up, and is in sync again
+def test_flapping_replica_is_eventually_no_longer_treated_as_progress():
+    # The lag in records at each check: the replica falls behind, catches up, and is in sync again.
+    cycle = [900, 100, None]
     is_progress = progress_per_check(*(cycle * 10))
     assert not any(is_progress[15:])  # after the first five cycles
 

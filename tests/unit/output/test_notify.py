@@ -130,7 +130,7 @@ def test_refused_run_sends_an_end_event_unless_the_operator_declined(
     assert [(event["event"], event["code"]) for event in notifications.events] == expected_events
 
 
-def test_command_that_the_screen_shows_unmasked_is_masked_in_a_warning(
+def test_secret_in_a_suggested_command_is_masked_in_the_notification(
     notifications: NotificationRecorder,
 ) -> None:
     notifications.enter_step(Step.WAITING)

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
@@ -214,7 +214,7 @@ def test_stop_waits_until_the_partitions_tolerate_it() -> None:
 def test_broker_is_not_stopped_if_partitions_may_need_it(response, expected_reason) -> None:
     """While broker 3 is out of sync, stopping broker 1 would put clicks-0 under min ISR."""
     world = WorldWithPlacement(response)
-    assert expected_reason in world.run_expecting(exit_code=3)
+    assert expected_reason in world.run_expecting(exit_code=ExitStatus.REFUSED)
     assert world.stops == []
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.gate.clearance import too_late_to_send
 from kafka_rolling_restart.roll.lease import Lease
@@ -165,14 +165,14 @@ def test_unreachable_host_is_retried_until_the_limit_with_a_warning_each_minute(
         Fault(FaultKind.SSH_REFUSED, duration_s=FOREVER),
         unhealthy_time_limit_s=180.0,
     )
-    world.run_expecting(exit_code=3)
+    world.run_expecting(exit_code=ExitStatus.REFUSED)
     assert re.findall(r"Retrying for up to (\d+) s", world.output) == ["180", "120", "60"]
 
 
 def test_lock_that_another_run_has_taken_is_not_waited_for() -> None:
     world = SingleRestartWorld(HEALTHY_BROKER, Fault(FaultKind.LOCK_STOLEN, delay_s=4.0))
 
-    world.run_expecting(exit_code=3)
+    world.run_expecting(exit_code=ExitStatus.REFUSED)
 
     assert world.codes == ["lock-lost"]
     assert not world.stops
@@ -223,7 +223,7 @@ def test_stop_that_is_not_safe_is_postponed_until_the_time_limit() -> None:
     voter_3_lags = three_voter_state(3)
     world = world_with_gate_states(voter_3_lags)
 
-    message = world.run_expecting(exit_code=3)
+    message = world.run_expecting(exit_code=ExitStatus.REFUSED)
 
     assert message.startswith("broker 2 (n2) was not stopped: for 60 s (--unhealthy")
     assert world.output.count("1/1 broker 2 (n2): will be stopped later: controller 3") > 3
@@ -237,7 +237,7 @@ def test_voter_is_not_stopped_if_the_second_read_of_the_quorum_fails() -> None:
     world = world_with_gate_states(three_voter_state())
     world.registry.quorum = raising(RegistryUnavailable("timed out"))
 
-    assert "timed out" in world.run_expecting(exit_code=3)
+    assert "timed out" in world.run_expecting(exit_code=ExitStatus.REFUSED)
     assert world.stops == []
 
 
@@ -292,7 +292,7 @@ def test_no_stop_is_sent_if_the_window_ends_while_the_report_is_written() -> Non
         operator=Operator(window_s=7.0),
     )
 
-    world.run_expecting(exit_code=3)
+    world.run_expecting(exit_code=ExitStatus.REFUSED)
 
     assert world.codes == ["stop-not-sent", "window-over"]
     assert not world.stops

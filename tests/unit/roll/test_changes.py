@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.errors import Refused, RegistryDenied
+from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryDenied
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.output.report_file import document
 from tests.simulation.schedule import TaskBehaviour
@@ -69,7 +69,7 @@ def test_line_that_is_lost_after_the_preflight_stops_no_broker():
     world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION)
     change_after_preflight(world, in_file={})
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     assert world.stops == []
     assert world.lines_with("restart-loses-data")
 
@@ -98,7 +98,7 @@ def test_failed_read_after_the_restart_is_retried():
     world.can_read_file = False
     world.fail_settings_requests({2, 3})  # Request 1 is sent by the preflight.
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
 
 
 @pytest.mark.parametrize(
@@ -226,7 +226,7 @@ def test_check_on_the_host_gets_a_second_attempt_before_the_stop():
     files = iter([None, {}])
     change_after_preflight(world, file_of=lambda _server: next(files, {}))
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     assert world.stops == []
 
 
@@ -274,7 +274,7 @@ def test_settings_that_the_preflight_could_not_read_are_read_before_the_stop():
     world = FileWorld(running=LONG_RETENTION, in_file={}, plan_size=1)
     world.fail_settings_requests({1, 2, 3})
 
-    assert world.run().exit_code == 3
+    assert world.run().exit_code == ExitStatus.REFUSED
     assert world.stops == []
     assert world.lines_with(LOSES_DATA)
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.errors import BrokerDown, no_blocker
+from kafka_rolling_restart.errors import BrokerDown, ExitStatus, no_blocker
 from kafka_rolling_restart.hosts.base import LastLogErrors
 from kafka_rolling_restart.restart.stop import Stop
 from kafka_rolling_restart.roll.batch.make_restart import restart_of
@@ -112,7 +112,7 @@ def test_final_check_takes_3_s_after_a_second_signal_if_the_registry_hangs() -> 
     signals = Signal(after_stop=2, delay_s=30.0), Signal(after_stop=2, delay_s=31.0)
     world = World(Schedule(brokers=(HEALTHY_BROKER, SLOW_BROKER), faults=faults, signals=signals))
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
 
     second_signal_at = world.signalled[-1][0]
     ended_at = world.roll.progress.step_began
@@ -139,7 +139,7 @@ def test_late_broker_does_not_hide_that_a_foreign_kafka_was_stopped(
     }
     world = World(Schedule(brokers=(behaviours[1], behaviours[2]), max_unavailable=2))
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
 
     last_error = world.console.errors[-1]
     culprit = f"broker {culprit_id} (n{culprit_id})"
@@ -165,7 +165,7 @@ def test_stopped_foreign_kafka_is_reported_if_the_broker_on_its_host_is_late(
     )
     world = World(Schedule(brokers=(late_broker, HEALTHY_BROKER), max_unavailable=max_unavailable))
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
 
     last_error = next(line for line in reversed(world.console.errors) if " ERROR " in line)
     assert last_error.count("another Kafka process on its host exited") == 1
@@ -190,7 +190,7 @@ def test_log_of_a_broker_that_failed_again_is_read_from_the_time_of_its_stop() -
 
     world.host.last_log_errors = last_log_errors  # type: ignore[method-assign,assignment]
 
-    world.run_expecting(exit_code=5)
+    world.run_expecting(exit_code=ExitStatus.BROKER_DOWN)
 
     assert read_from == pytest.approx([world.stops[0].at], abs=0.1)
 

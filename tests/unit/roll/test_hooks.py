@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from kafka_rolling_restart.cli.setup import Setup
-from kafka_rolling_restart.errors import Refused
+from kafka_rolling_restart.errors import ExitStatus, Refused
 from kafka_rolling_restart.roll.batch.tasks import add_host_commands
 from kafka_rolling_restart.task import Tasks
 from tests.simulation.cli_world import CliWorld
@@ -93,7 +93,7 @@ def test_failed_hook_aborts_the_run_and_the_resume_command_includes_its_broker(
     """The --before-stop command is `fetch {id}`, and the --after-start command is `verify {id}`."""
     world = HookWorld(failing_hook)
 
-    assert world.restart_two_brokers(*HOOK_OPTIONS).exit_code == 4
+    assert world.restart_two_brokers(*HOOK_OPTIONS).exit_code == ExitStatus.ENDED_EARLY
     assert world.stopped_ids == expected_stopped_ids
 
     message, resume_command = world.console.errors[-2:]
@@ -121,5 +121,8 @@ def test_task_timeout_limits_only_the_time_that_a_broker_is_down() -> None:
     is down, so it times out.
     """
     world = HookWorld()
-    assert world.restart_two_brokers(*HOOK_OPTIONS, "--task-timeout", "5").exit_code == 4
+    assert (
+        world.restart_two_brokers(*HOOK_OPTIONS, "--task-timeout", "5").exit_code
+        == ExitStatus.ENDED_EARLY
+    )
     assert "`install 1` failed" in world.console.errors[-2]

@@ -4,7 +4,12 @@ from collections.abc import Collection, Sequence
 
 import pytest
 
-from kafka_rolling_restart.errors import Interrupted, RegistryDenied, RegistryUnavailable
+from kafka_rolling_restart.errors import (
+    ExitStatus,
+    Interrupted,
+    RegistryDenied,
+    RegistryUnavailable,
+)
 from kafka_rolling_restart.model.cluster_state import Partition
 from kafka_rolling_restart.roll.leaders import (
     ELECTION_REQUEST_TIMEOUT_S,
@@ -118,7 +123,7 @@ def test_broker_that_dies_during_the_election_fails_the_run() -> None:
 
     world.elect_leaders = crash_during_election
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
     assert world.ending.code == "broker-failed-again"
 
 
@@ -186,5 +191,7 @@ def test_broker_that_keeps_losing_its_leadership_ends_the_run() -> None:
 
     world.check_command_error = fails_after_each_election  # type: ignore[method-assign]
 
-    assert "lost partition leadership 3 times" in world.run_expecting(exit_code=4)
+    assert "lost partition leadership 3 times" in world.run_expecting(
+        exit_code=ExitStatus.ENDED_EARLY
+    )
     assert len(elections.requests) == (1 + 3) * 2

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
 from kafka_rolling_restart.model.cluster_state import Leadership, Partition
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
@@ -101,7 +101,10 @@ def test_time_before_and_after_the_election_share_one_limit() -> None:
     after_election = replace(before_election, delay_s=80)
     world = make_world(faults=(before_election, after_election))
 
-    assert world.run_cli(ELECT_OPTION, "--unhealthy-time-limit", "60").exit_code == 4
+    assert (
+        world.run_cli(ELECT_OPTION, "--unhealthy-time-limit", "60").exit_code
+        == ExitStatus.ENDED_EARLY
+    )
     assert len(world.registry.elected_at) == 1
     assert "[cluster-not-healthy]" in world.output
 
@@ -146,7 +149,7 @@ def test_canary_prompt_reports_the_leadership_of_the_canary(
     until an election. There is no terminal, so the run exits with code 4 after the canaries."""
     world = make_world()
 
-    assert world.run_cli("--canary", *arguments).exit_code == 4
+    assert world.run_cli("--canary", *arguments).exit_code == ExitStatus.ENDED_EARLY
     assert expected_text in world.output
     assert ("[canary-without-traffic]" in world.output) == (ELECT_OPTION not in arguments)
 
@@ -156,7 +159,7 @@ def test_canary_prompt_is_reached_even_if_the_leaders_are_unknown() -> None:
     world = make_world()
     world.registry.is_unresponsive = True
 
-    assert world.run_cli("--canary", "1").exit_code == 4
+    assert world.run_cli("--canary", "1").exit_code == ExitStatus.ENDED_EARLY
     assert "which partitions the canary leads: no answer" in world.output
     assert "[canary-done]" in world.output
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kafka_rolling_restart.errors import RegistryDenied, SshError
+from kafka_rolling_restart.errors import ExitStatus, RegistryDenied, SshError
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.output.report_file import ReportFile, document
@@ -40,7 +40,7 @@ def run_until_left_stopped(world, expected_stops):
     result = world.run()
 
     ending = world.ending
-    assert result.exit_code == 5
+    assert result.exit_code == ExitStatus.BROKER_DOWN
     assert ending.code == LOSES_DATA
     assert ending.commands == ()
     assert "was LEFT STOPPED" in ending.message
@@ -173,7 +173,7 @@ def test_internal_error_in_the_same_batch_does_not_start_a_broker_that_was_left_
     )
     world.hosts[2].read_stopped_configuration = raising(ZeroDivisionError())
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
     assert len(world.servers[0].jvms) == 1
 
 
@@ -205,7 +205,7 @@ def test_broker_that_has_started_without_a_line_is_stopped(schedule):
 
 
 def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
-    """Another process starts broker 1 without its retention line, 30 s after its stop.
+    """Broker 1's file loses log.retention.hours, and 30 s later another process starts the broker.
 
     The run stops it again before Kafka deletes data, instead of waiting for the 600 s task.
     """
@@ -224,7 +224,7 @@ def test_broker_that_starts_early_in_a_long_task_is_stopped_at_once():
 
     result = world.run()
 
-    assert result.exit_code == 5
+    assert result.exit_code == ExitStatus.BROKER_DOWN
     assert world.ending.code == LOSES_DATA
     assert world.stops[1].at - world.servers[0].jvm.started_at < DELETION_BEGINS_AFTER_S
     assert 1 not in result.eventually_up
@@ -290,7 +290,7 @@ def test_broker_that_comes_back_after_the_limit_is_stopped_too():
 
     result = world.run()
 
-    assert result.exit_code == 5
+    assert result.exit_code == ExitStatus.BROKER_DOWN
     assert 1 not in result.eventually_up
     assert 3 not in result.eventually_up
     assert "run the commands below" not in world.output
@@ -354,7 +354,7 @@ def assert_operator_is_told_to_stop_broker(world):
 
     ending = world.ending
     stop_command = world.hosts[0].stop_by_hand
-    assert result.exit_code == 5
+    assert result.exit_code == ExitStatus.BROKER_DOWN
     assert ending.code == LOSES_DATA
     assert ending.commands == (stop_command,)
     assert f": Stop broker 1 (n1) NOW: `{stop_command}`" in ending.message
@@ -537,7 +537,7 @@ def test_settings_of_a_second_new_process_are_also_checked():
     world.clock.call_later(60, broker.launch)
     world.clock.call_later(120, broker.restart_externally)
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
     assert 0 < world.stops[1].at - broker.jvms[2].registered_at < 5
 
 
@@ -572,7 +572,7 @@ def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(join
     lose_retention_line_only_on_broker_1(world)
     world.clock.call_later(60, broker.launch)
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
     assert len(broker.jvms) == 2
     assert not broker.alive
     assert broker.jvm.stop_requested_at < broker.jvm.started_at + joins_after_s + 10
@@ -580,8 +580,8 @@ def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(join
 
 
 def test_broker_that_a_task_starts_twice_is_stopped_twice():
-    """The planned stop is followed by one stop for each start: after 60 s, and at the task's
-    end."""
+    """The task starts the broker with a bad file after 60 s, and again when it ends. The run stops
+    the broker each time, which makes three stops with the planned one."""
     world = with_package_autostart(
         world_with_replaced_file(
             FILE_WITHOUT_RETENTION, post_stop=TaskBehaviour(duration_s=200, on_host=True)
@@ -722,5 +722,5 @@ def test_confirmed_stop_is_still_reported_if_the_host_later_becomes_unreachable(
     )
     lose_retention_line_only_on_broker_1(world)
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
     assert "broker 1 (n1) was LEFT STOPPED" in world.ending.message

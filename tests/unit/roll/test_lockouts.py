@@ -4,7 +4,7 @@ from datetime import datetime
 
 import pytest
 
-from kafka_rolling_restart.errors import Refused, RegistryDenied, RegistryUnavailable
+from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.marker import Lockout, text_of
 from kafka_rolling_restart.roll.preflight import check_dry_run
@@ -56,7 +56,7 @@ def test_marker_is_read_again_until_that_succeeds():
     world = world_with_recorded_lockout()
     fail_marker_reads(world, RegistryUnavailable("timed out"), count=5)
 
-    assert world.run_cli(*SHORT_RUN).exit_code == 4
+    assert world.run_cli(*SHORT_RUN).exit_code == ExitStatus.ENDED_EARLY
     assert world.stopped_ids == [2]
 
 
@@ -68,7 +68,10 @@ def test_resume_command_that_ignores_a_lockout_of_the_last_broker_clears_it():
     world = world_that_locks_clients_out()
 
     # The first run aborts, and records the lockout in the marker.
-    assert world.run_cli(*SHORT_RUN, "--watch-clients", "--broker-ids=4").exit_code == 4
+    assert (
+        world.run_cli(*SHORT_RUN, "--watch-clients", "--broker-ids=4").exit_code
+        == ExitStatus.ENDED_EARLY
+    )
 
     # Restarting another broker keeps the record.
     other_broker_options = ("--broker-ids=3", "--started-before=1s", "--ignore-clients=*")

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.errors import Refused, RegistryUnavailable
+from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryUnavailable
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll import marker
 from tests.simulation.cli_world import CliWorld
@@ -35,7 +35,7 @@ def assert_first_broker_is_left_stopped(world):
     result = world.run()
 
     ending = world.ending
-    assert result.exit_code == 5
+    assert result.exit_code == ExitStatus.BROKER_DOWN
     assert ending.code == LOSES_DATA
     assert ending.commands == ()
     assert world.stopped_ids == [1, 1]
@@ -128,6 +128,7 @@ def test_empty_broker_is_stopped_after_a_reboot():
 
 
 def test_empty_broker_is_stopped_even_if_its_settings_cannot_be_read():
+    """Broker 1 comes back without its data. Its offsets alone make the run stop it again."""
     world = single_replica_cluster(offset_after_restart=0)
     every_request = range(1, 100)
     world.fail_settings_requests(every_request)
@@ -257,7 +258,7 @@ def test_later_runs_are_refused_until_the_broker_is_back():
     world = cluster_whose_first_broker_comes_back_empty()
 
     # The first run detects the loss, and leaves broker 1 stopped.
-    assert world.run_cli(*SHORT_RUN).exit_code == 5
+    assert world.run_cli(*SHORT_RUN).exit_code == ExitStatus.BROKER_DOWN
 
     # The second run is refused, and repeats the recovery steps.
     with pytest.raises(Refused, match="come back without its data") as refusal:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from kafka_rolling_restart.errors import ExitStatus
 from kafka_rolling_restart.model.progress import Progress, Step
 from tests.simulation.schedule import (
     ALL_NODES,
@@ -117,7 +118,7 @@ def test_unconfirmed_stop_is_resumed_only_if_there_are_post_stop_tasks(
     if has_task:
         world.post_stop.append(Task(RAISE_ERROR))
 
-    message = world.run_expecting(exit_code=4)
+    message = world.run_expecting(exit_code=ExitStatus.ENDED_EARLY)
 
     assert ("the command below stops it again for its post-stop tasks" in message) is has_task
 
@@ -135,7 +136,7 @@ def test_early_external_start_fails_the_run_only_if_there_are_tasks(has_task: bo
     if has_task:
         world.post_stop.append(Task(RAISE_ERROR))
 
-    world.run_expecting(exit_code=4 if has_task else 0)
+    world.run_expecting(exit_code=ExitStatus.ENDED_EARLY if has_task else 0)
 
     assert "started-by-others" in world.codes
     assert "task-failed" not in world.codes
@@ -162,7 +163,9 @@ def test_no_task_runs_if_the_guard_might_start_the_broker_meanwhile() -> None:
     world = SingleRestartWorld(HEALTHY_BROKER, Fault(FaultKind.SSH_CUT, after_stop=1, delay_s=1.0))
     world.post_stop.append(Task(RAISE_ERROR))
 
-    assert "may have started before its post-stop tasks" in world.run_expecting(exit_code=4)
+    assert "may have started before its post-stop tasks" in world.run_expecting(
+        exit_code=ExitStatus.ENDED_EARLY
+    )
     assert world.ending.code == "no-guard"
     assert "task-failed" not in world.codes
 
@@ -191,7 +194,7 @@ def test_report_gives_the_failure_reason_and_quotes_the_log_once(
 
 def test_error_of_a_single_broker_is_reported_once() -> None:
     world = SingleRestartWorld(BrokerBehaviour(stop=NO_EFFECT))
-    world.run_expecting(exit_code=4)
+    world.run_expecting(exit_code=ExitStatus.ENDED_EARLY)
     assert world.codes.count("stop-had-no-effect") == 1
 
 
@@ -199,7 +202,7 @@ def test_failed_post_start_task_is_reported_once() -> None:
     world = SingleRestartWorld()
     world.post_start.append(Task(RAISE_ERROR))
 
-    world.run_expecting(exit_code=4)
+    world.run_expecting(exit_code=ExitStatus.ENDED_EARLY)
 
     assert world.codes == ["task-failed"]
 

@@ -8,6 +8,7 @@ import pytest
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.resume import Call, resume_line
 from kafka_rolling_restart.cli.setup import make_setup
+from kafka_rolling_restart.errors import ExitStatus
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll.pauses import describe_pace
 from kafka_rolling_restart.settings.run import HealthRule, Pace, Window, next_time, window_until
@@ -231,14 +232,14 @@ def test_canaries_with_an_unclean_shutdown_are_listed() -> None:
         )
     )
 
-    assert world.run().exit_code == 4
+    assert world.run().exit_code == ExitStatus.ENDED_EARLY
     assert "the stop; broker 2 (n2) had an unclean shutdown. " in world.output
 
 
 def test_window_that_ends_during_a_restart_is_reported_without_pausing() -> None:
     world = World(Schedule(operator=Operator(pause_s=600.0, window_s=10.0)))
 
-    assert world.run().exit_code == 4
+    assert world.run().exit_code == ExitStatus.ENDED_EARLY
 
     output = world.output
     assert "broker 2 (n2) was not stopped, because the maintenance window ended" in output

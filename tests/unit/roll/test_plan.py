@@ -780,7 +780,10 @@ def test_missing_brokers_are_not_listed_if_one_shares_a_host_with_a_registered_b
 
 
 def test_skip_that_may_omit_the_wrong_nodes_is_reported() -> None:
-    """--skip omits the lowest ids, which is misleading if the plan is not ordered by id."""
+    """--skip omits the lowest ids, which is misleading if the plan is not ordered by id.
+
+    Each list of brokers is the plan that remains after skipping.
+    """
     broker_1, broker_2, broker_3 = (Broker(node_id, f"n{node_id}") for node_id in (1, 2, 3))
     skip_one = RunSettings(stop_command="a", start_command="b", skip=1)
 
@@ -793,4 +796,5 @@ def test_skip_that_may_omit_the_wrong_nodes_is_reported() -> None:
     # With this option, --skip applies to the order in which the brokers are restarted.
     controller_last = replace(skip_one, active_controller_for_last=True)
     assert plans.describe_skip(controller_last, [broker_3, broker_2]) == []
+    # That exception does not apply with --roles all.
     assert plans.describe_skip(replace(controller_last, roles="all"), [broker_3, broker_2]) != []

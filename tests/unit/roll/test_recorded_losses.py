@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.errors import Refused, RegistryUnavailable
+from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryUnavailable
 from kafka_rolling_restart.model.changes import DynamicSetting
 from kafka_rolling_restart.roll import marker
 from kafka_rolling_restart.task import Tasks
@@ -33,7 +33,7 @@ class WorldWithRecordedLoss(CliWorld):
         self._old_file = old_file
         super().__init__(Schedule(brokers=(HEALTHY_BROKER,) * 3, post_stop=UPGRADE))
         self.on_task_finished = lambda server, _task: self.files.update({server.id: new_file})
-        assert self.run_cli(*UPGRADE_RUN).exit_code == 5
+        assert self.run_cli(*UPGRADE_RUN).exit_code == ExitStatus.BROKER_DOWN
         self.tasks = Tasks()
         self.registry.elect_preferred = raising(AssertionError("an election"))
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kafka_rolling_restart.errors import RollingRestartError
+from kafka_rolling_restart.errors import ExitStatus, RollingRestartError
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.roll.batch.make_restart import neighbours_of, restart_of
@@ -253,7 +253,7 @@ def test_wrongly_stopped_node_of_another_cluster_is_reported_down_unless_back(
 
     world.clock.call_later(30.0, update_foreign_node)
 
-    message = world.run_expecting(exit_code=4 if is_back else 5)
+    message = world.run_expecting(exit_code=ExitStatus.ENDED_EARLY if is_back else 5)
 
     is_reported_down = "which is DOWN" in message
     assert is_reported_down is not is_back
@@ -267,7 +267,7 @@ def test_neighbours_are_started_even_if_the_broker_stays_down() -> None:
 
     result = world.run()
 
-    assert result.exit_code == 5
+    assert result.exit_code == ExitStatus.BROKER_DOWN
     assert result.up_at_exit >= {2, 3}
     assert [broker.id for broker in world.roll.progress.left] == [1, 4]
 
@@ -275,14 +275,17 @@ def test_neighbours_are_started_even_if_the_broker_stays_down() -> None:
 @pytest.mark.parametrize(
     ("broker_3_behaviour", "expected_down_count"), [(HEALTHY_BROKER, 1), (NEVER_STARTS, 2)]
 )
-def test_each_neighbour_is_started_once_and_each_that_stays_down_is_named(
+def test_each_neighbour_is_reported_once_and_each_that_stays_down_is_named(
     broker_3_behaviour: BrokerBehaviour, expected_down_count: int
 ) -> None:
-    """Broker 1 recovers so slowly that its neighbours are started before it is back."""
+    """Brokers 1 to 3 share host n1, and the stop command for broker 1 stops all three.
+
+    Broker 1 recovers so slowly that its neighbours are started before it is back.
+    """
     behaviours = BrokerBehaviour(log_recovery_s=40.0), NEVER_STARTS, broker_3_behaviour
     world = World(on_one_machine(*behaviours, max_unavailable=1))
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
 
     output = world.output
     assert output.count("its stop command also stopped") == 1
@@ -299,7 +302,7 @@ def test_neighbour_outside_the_plan_is_started_with_its_own_login_privileges() -
     world = World(Schedule(brokers=behaviours, nodes_on_first_host=2, plan_size=1))
     world.hosts[1] = world._host(world.servers[1])  # This host has had no preflight.
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
     assert world.roll.progress.records[1].start_by_hand == "ssh n2 'service kafka2 start'"
     assert world.output.count("[broker-down]") == 1
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from kafka_rolling_restart.errors import SshError
+from kafka_rolling_restart.errors import ExitStatus, SshError
 from kafka_rolling_restart.hosts import control
 from kafka_rolling_restart.hosts.base import FileChange
 from kafka_rolling_restart.hosts.host import REBOOT, Host
@@ -181,7 +181,7 @@ def test_later_task_is_skipped_if_a_reboot_started_the_broker() -> None:
 
     world.post_stop += [Task(boot), Task(partial(completed_tasks.append, 1))]
 
-    message = world.run_expecting(exit_code=4)
+    message = world.run_expecting(exit_code=ExitStatus.ENDED_EARLY)
 
     assert "the broker is running again, so this was skipped" in message
     assert not completed_tasks
@@ -191,7 +191,9 @@ def test_host_command_is_skipped_if_the_broker_is_running_again() -> None:
     """The broker is started during the first task, so the upgrade that follows is skipped."""
     world = world_with_upgrade(UPGRADE_FAILED)  # If it ran, the error would be different.
     world.post_stop.insert(0, Task(partial(start_externally, world)))
-    assert "the broker is running again, so this was skipped" in world.run_expecting(exit_code=4)
+    assert "the broker is running again, so this was skipped" in world.run_expecting(
+        exit_code=ExitStatus.ENDED_EARLY
+    )
 
 
 def test_first_task_runs_even_if_the_broker_is_running_again() -> None:
@@ -223,7 +225,7 @@ def test_start_during_an_upgrade_is_rejected_if_a_python_task_also_ran() -> None
     world = world_with_upgrade(UPGRADE_SUCCEEDED, starts_broker=True)
     world.post_stop.insert(0, Task(lambda: None))
 
-    message = world.run_expecting(exit_code=4)
+    message = world.run_expecting(exit_code=ExitStatus.ENDED_EARLY)
 
     assert "was started outside this run while its post-stop tasks" in message
 
@@ -232,7 +234,7 @@ def test_unit_changed_by_a_task_must_be_reloaded() -> None:
     world = SingleRestartWorld()
     world.post_stop.append(Task(partial(world.machine.changed_units.add, world.server)))
 
-    message = world.run_expecting(exit_code=4)
+    message = world.run_expecting(exit_code=ExitStatus.ENDED_EARLY)
 
     assert "had to start with old settings: its unit kafka1 has changed" in message
     assert world.ending.code == "unit-not-reloaded"
@@ -246,7 +248,7 @@ def test_upgrade_of_a_slow_broker_is_complete_unless_it_was_started_early(
     world = world_with_upgrade(
         UPGRADE_SUCCEEDED, is_started_early, BrokerBehaviour(registers_after_s=2000.0)
     )
-    world.run_expecting(exit_code=5)
+    world.run_expecting(exit_code=ExitStatus.BROKER_DOWN)
     assert world.roll.progress.records[0].complete is not is_started_early
 
 
@@ -269,7 +271,9 @@ def test_failed_command_aborts_the_run_after_the_broker_is_started(
     command_result, expected_reason
 ) -> None:
     world = world_with_upgrade(command_result)
-    assert f"`{UPGRADE}` failed on n1: {expected_reason}" in world.run_expecting(exit_code=4)
+    assert f"`{UPGRADE}` failed on n1: {expected_reason}" in world.run_expecting(
+        exit_code=ExitStatus.ENDED_EARLY
+    )
     assert len(world.starts) == 1
 
 
@@ -510,7 +514,7 @@ def test_too_old_kafka_is_reported_before_the_start() -> None:
     world.server.installed_version = "4.1.1"
     set_old_version(world, "4.4.0", is_finalised=True)
 
-    assert world.run().exit_code == 5
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
     assert world.roll.progress.records[0].complete is False
     assert world.ending.code == "kafka-too-old"
 

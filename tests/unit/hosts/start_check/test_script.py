@@ -356,8 +356,8 @@ def test_changed_java_jar_or_properties_file_is_detected(node: FakeNode) -> None
 def test_start_script_may_prepare_a_new_directory(node: FakeNode, unit: str) -> None:
     """A script runs at the node's start, and either does nothing or formats the log directories.
 
-    Only if it does nothing does the check get the flag needs_format, which requires directories
-    that are already formatted.
+    If the script does not format them, the operator must have done so. The flag needs_format then
+    tells the check to reject an unformatted directory.
     """
     (node.directory / "java_output").write_text(PASSING_OUTPUT)
     script = node.directory / "prepare.sh"
