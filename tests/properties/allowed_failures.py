@@ -40,7 +40,8 @@ def was_asked_to_stop(run: "SimulatedRun") -> bool:
 def task_or_command_failed(run: "SimulatedRun") -> bool:
     """Return whether a task or a command failed in a way that the tool does not retry.
 
-    A failed start is retried. A stop that has no effect or hits the wrong node is not.
+    The tool retries a failed start command. It does not retry a stop command that has no effect or
+    that stops the wrong node.
     """
     behaviours = [stop.server.behaviour for stop in run.world.stops]
     stopped_wrong_node = (
@@ -64,8 +65,8 @@ def task_or_command_failed(run: "SimulatedRun") -> bool:
 def had_outside_interference(run: "SimulatedRun") -> bool:
     """Return whether another run or process interfered with this run.
 
-    Either another run took the lock, or a node died or was started externally during a run that has
-    tasks or that lost its lock.
+    A run may always fail if another run took its lock. If a node died or was started externally,
+    the run may fail only if it has tasks or had lost its lock.
     """
     fault_kinds = {fault.kind for fault in run.schedule.faults}
     world = run.world
@@ -83,10 +84,11 @@ def had_outside_interference(run: "SimulatedRun") -> bool:
 
 
 def reached_time_limit(run: "SimulatedRun") -> bool:
-    """Return whether delays since the last batch was stopped account for the time limit.
+    """Return whether real delays since the last batch's stop add up to --unhealthy-time-limit.
 
     A delay is any time in which the cluster was unhealthy or unobservable, or a command was
-    running. A failed check may also use up all the time since the previous check.
+    running. The tool may count all the time between a failed check and the previous check as
+    unhealthy, so two check cycles are added as a margin.
     """
     world = run.world
     schedule = run.schedule
@@ -96,7 +98,8 @@ def reached_time_limit(run: "SimulatedRun") -> bool:
     delay_s += sum(
         fault.duration_s for fault in schedule.faults if fault.kind in OBSERVATION_FAULTS
     )
-    for stop in last_batch_stops:  # a node in a slow shutdown still looks healthy
+    # A node in a slow shutdown still looks healthy, so add the shutdown time separately.
+    for stop in last_batch_stops:
         shutdown_ended_at = run.result.at
         if stop.jvm is not None and stop.jvm.exited_at is not None:
             shutdown_ended_at = min(stop.jvm.exited_at, run.result.at)
@@ -106,7 +109,7 @@ def reached_time_limit(run: "SimulatedRun") -> bool:
         stop_returns_at = command.at + command.server.behaviour.stop.duration_s
         finished_at = max(command.runs_until, command.may_kill_until, stop_returns_at)
         delay_s += finished_at - command.at
-    # A fenced broker has to catch up again.
+    # A fenced broker has to catch up again afterwards, so add the longest catch-up time.
     if any(fault.kind is FaultKind.FENCED for fault in schedule.faults):
         delay_s += max(behaviour.catch_up_s for behaviour in schedule.brokers)
     delay_s += max((behaviour.metrics_cache_s or 0.0) for behaviour in schedule.brokers)

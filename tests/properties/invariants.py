@@ -52,12 +52,12 @@ INSTANT_S = 0.001  # an event at the same time as a stop may be ordered just aft
 # The time to check the remaining nodes and release the lock before the tool exits.
 TOOL_SHUTDOWN_S = 5.0
 GUARD_WATCH_S = 100.0  # how long the guard monitors a new process
-# An old process must exit this soon after the run for the guard to have the broker back within 5
-# min of the end of the run.
+# The guard should have a broker back within 5 minutes of the end of the run. That is required only
+# if the old process exits at most this long after the run.
 MAX_EXIT_DELAY_S = 120.0
 EXIT_DETECTION_S = 45.0  # the time to detect that a process has exited, if every request times out
-# If the operator holds the run this shortly before a stop, the hold may apply only to the next
-# stop.
+# If the operator pauses the run with the p key, the tool may still send a stop command for this
+# long.
 HOLD_LATENCY_S = 1.0
 # The tool may be suspended for this long between its checks and a stop. After a longer suspension,
 # it has to repeat the checks.
@@ -153,9 +153,10 @@ def had_no_effect(stop: SentCommand) -> bool:
 
 
 def was_healthy_during_streak(run: SimulatedRun, checks: tuple[tuple[float, float], ...]) -> bool:
-    """Return whether the cluster was healthy at some point in each check of the last streak.
+    """Return whether the cluster was really healthy in each of the last --check-count checks.
 
-    Each check is extended backwards by the staleness that the tool cannot detect.
+    One healthy moment per check is enough. That moment may be shortly before the check, because the
+    tool can receive stale data without being able to detect it.
     """
     streak = checks[-run.schedule.check_count :]
     if len(streak) != run.schedule.check_count:
@@ -200,11 +201,12 @@ def counts_only_fresh_responses(run: SimulatedRun) -> None:
 
 def stops_only_after_recent_checks(run: SimulatedRun) -> None:
     """At each stop, the last health check and the last confirmation of the lock are recent."""
-    # Allow one timeout each for the lock, the broker that is about to be stopped, and its host.
-    # With KRaft, each check sends more requests to the cluster.
+    # Three requests can time out between the last check and the stop: one each to the lock, the
+    # broker and its host. With KRaft, the tool sends more requests, so allow six timeouts.
     request_count = 6 if run.world.is_kraft else 3
     max_age_s = request_count * REQUEST_TIMEOUT_S + load_allowance_s(run.schedule)
-    if run.schedule.isr_grace_s:  # the metrics may be read once more
+    # With --isr-grace, the tool may read the metrics once more before the stop.
+    if run.schedule.isr_grace_s:
         max_age_s += slowest_response_s(run.schedule)
     for stop in run.world.stops:
         _, last_check_ended_at = stop.checks[-1]
@@ -221,7 +223,8 @@ def stops_nothing_after_external_restart_while_lock_was_lost(
     """
     for stop in run.world.stops:
         lost_at, regained_at = stop.lock_lost_between or (0.0, 0.0)
-        # If only the hosts identify processes, the tool cannot see those of nodes outside the plan.
+        # If the metrics do not identify processes, the tool detects a restart by querying the
+        # node's host. It queries only the hosts of the nodes in the plan.
         visible_servers = (
             run.world.planned if run.world.hosts_identify_process else run.world.servers
         )
@@ -285,13 +288,15 @@ def leaves_no_broker_down(run: SimulatedRun) -> None:
 
 
 def starts_or_reports_nodes_stopped_by_accident(run: SimulatedRun) -> None:
-    """Any other node that a stop command took down is eventually up, or is reported.
+    """A node that another node's stop command took down comes back, or the tool reports it.
 
-    To report the node, the tool exits with code 5 and lists it in the final message. Terminated
-    runs and nodes whose new JVMs crash are exempt, as are the two cases below.
+    To report the node, the tool exits with code 5 and lists the node in the final message. This
+    does not apply if the run was terminated or the node's new JVMs crash. The comments below
+    explain two more exceptions.
     """
     message = run.world.ending.message
-    # The tool cannot know that a start will kill its broker after the wait for that start is over.
+    # The tool waits only a limited time for a start command. If the command kills its broker after
+    # that time, the tool cannot know, so the broker is exempt.
     killed_after_wait = [
         start.server for start in run.world.starts if start not in commands_to_wait_for(run)
     ]
@@ -378,9 +383,10 @@ def returned_within_time_limit(run: SimulatedRun, stop: SentCommand) -> bool:
 
 
 def commands_to_wait_for(run: SimulatedRun) -> list[SentCommand]:
-    """Return the commands whose delayed effects the tool must allow for.
+    """Return the stop and start commands whose delayed effects the tool must allow for.
 
-    These are all stops and starts, except starts that act later than the tool waits for a start.
+    The tool waits only a limited time for a start command. A start command that can kill a process
+    after that time is left out.
     """
     start_timeout_s = max(120.0, run.schedule.unhealthy_time_limit_s)
     return [
@@ -409,7 +415,11 @@ def is_stop_in_same_batch(run: SimulatedRun, command: SentCommand, stop: SentCom
 
 
 def exits_with_code_5_while_a_kill_is_pending(run: SimulatedRun) -> None:
-    """The exit code is 5 if a command can still kill a process, unless the run was terminated."""
+    """If the tool exits while one of its commands can still kill a node, the exit code is 5.
+
+    Code 5 means that a broker may be down. This does not apply if the tool was killed or received a
+    second signal.
+    """
     for command in commands_to_wait_for(run):
         if (
             command.may_kill_until > run.result.at
@@ -429,7 +439,10 @@ def had_running_process_on_return(command: SentCommand) -> bool:
 
 
 def sends_no_concurrent_starts(run: SimulatedRun) -> None:
-    """A node gets no second start while its host can report that an earlier one is running."""
+    """The tool sends a node no second start command while an earlier one is still running.
+
+    This applies only if the host can report that the earlier command is running.
+    """
     for index, start in enumerate(run.world.starts):
         for earlier_start in run.world.starts[:index]:
             if earlier_start.server is start.server and earlier_start.is_visible_on_host:
@@ -483,9 +496,10 @@ def refuses_only_if_nothing_was_stopped(run: SimulatedRun) -> None:
 
 
 def reports_only_running_nodes_as_back(run: SimulatedRun) -> None:
-    """The exit codes 4 and 128 + N mean that every node that the run stopped is up.
+    """If a run stops early or is interrupted, every node that it stopped is up again.
 
-    `is_mistaken_for_up` lists the exceptions.
+    Such a run exits with code 4 or 128 + N. If a node may be down, the code must be 5 instead.
+    `is_mistaken_for_up` lists the failures that the tool is allowed to miss.
     """
     if run.result.exit_code == 4 or (run.result.exit_code or 0) > 128:
         down_servers = [
@@ -502,14 +516,15 @@ def is_mistaken_for_up(run: SimulatedRun, server: Server) -> bool:
     since_disruption_s = run.result.at - server.last_disrupted_at
     blocked_from, blocked_until = run.world.last_blocked_write
     if blocked_until == run.result.at and blocked_from <= server.last_disrupted_at:
-        return True  # it failed after the final check, while a report write delayed the exit
+        # The node failed after the final check, while a blocked report write delayed the exit.
+        return True
     failed_at = max(
         server.last_disrupted_at, *(jvm.stop_requested_at or 0.0 for jvm in server.jvms)
     )
     if run.result.at - failed_at <= slowest_response_s(run.schedule) + TOOL_SHUTDOWN_S:
         return True  # it may have failed after it was last checked
-    # With KRaft, a dead broker's port shows the failure at once. A dead controller is only detected
-    # through the quorum state.
+    # With KRaft, the tool detects a dead broker at once, because its port is closed. A dead
+    # controller can be missed, because the quorum still lists it as caught up for `CAUGHT_UP_S`.
     if isinstance(server, Node):
         if server.id in run.result.stopping and not server.behaviour.is_shutdown_detectable:
             return True  # its controlled shutdown cannot be detected
@@ -518,7 +533,8 @@ def is_mistaken_for_up(run: SimulatedRun, server: Server) -> bool:
         server.id in run.result.registered and since_disruption_s <= run.world.session_s
     )
     if server.jvm.frozen_until >= run.result.at - REQUEST_TIMEOUT_S:
-        # The final check waited for the frozen broker until its request timed out.
+        # The final check waited for the frozen broker until the request timed out. The registration
+        # that the check read can therefore be one timeout older.
         still_registered = since_disruption_s <= run.world.session_s + REQUEST_TIMEOUT_S
     hidden_by_its_proxy = run.result.is_registry_down and run.max_staleness_s > 0
     return still_registered or hidden_by_its_proxy
@@ -534,8 +550,8 @@ def slowest_response_s(schedule: Schedule) -> float:
 def lists_down_nodes_with_recovery_commands(run: SimulatedRun) -> None:
     """With exit code 5, the final message has a problem code, lists nodes, and gives commands.
 
-    There is at least one command, and none is repeated. Each is the start command of a listed node,
-    or its status command if the node `may_get_status_command`.
+    There is at least one command, and none is repeated. Each command starts a listed node or shows
+    its status. `may_get_status_command` decides when a status command is acceptable.
     """
     if run.result.exit_code != 5:
         return
@@ -555,12 +571,13 @@ def lists_down_nodes_with_recovery_commands(run: SimulatedRun) -> None:
 
 
 def may_get_status_command(run: SimulatedRun, server: Server) -> bool:
-    """Return whether the final message may give a node's status command instead of its start."""
+    """Return whether the final message may advise checking a node instead of starting it."""
     # A node that is still starting must not be started twice.
     if was_alive_at(server, run.result.at):
         return True
-    # A node may die unnoticed after the tool gives up on it, while the final check reads the
-    # registry and then the metrics of the other nodes. A slow node takes longer to check.
+    # The tool may miss a node's death during the final check, which reads the registry and then the
+    # other nodes' metrics. The tool then treats the node as still running. This window is longer
+    # for a node that is slow to check.
     final_check_s = 2 * REQUEST_TIMEOUT_S + HIDDEN_STALENESS_S + total_suspension_s(run.schedule)
     node_check_s = 2 * server.behaviour.process_search_s + server.behaviour.response_time_s
     if server.last_disrupted_at >= run.result.at - final_check_s - node_check_s:
@@ -641,9 +658,10 @@ def load_allowance_s(schedule: Schedule) -> float:
 
 
 def sends_no_start_while_old_process_is_visible(run: SimulatedRun) -> None:
-    """Within the time limit, no start is sent while the host shows the node's old process.
+    """The tool sends no start command while the host still shows the node's old process.
 
-    This applies only to a process that the tool could have known about when it sent the stop.
+    The tool may send one once --unhealthy-time-limit has passed since the stop. The rule covers
+    only a process that the tool could have known about when it sent the stop.
     """
     undo_messages = [
         line
@@ -655,7 +673,8 @@ def sends_no_start_while_old_process_is_visible(run: SimulatedRun) -> None:
         if any(f"broker {start.server.id} (" in line for line in undo_messages):
             continue
         stops = [stop for stop in run.world.stops if stop.server is start.server]
-        # Another node's stop took this node down, or this start undoes a stop of the wrong node.
+        # Skip a start that undoes an accidental stop. Either another node's stop command took this
+        # node down, or this node's stop command took down the wrong node.
         if not stops or start.server.behaviour.stop.stops_nodes == OTHER_NODE:
             continue
         stop = stops[-1]
@@ -668,7 +687,7 @@ def sends_no_start_while_old_process_is_visible(run: SimulatedRun) -> None:
 
 
 def respects_max_unavailable(run: SimulatedRun) -> None:
-    """At most --max-unavailable nodes are stopped by the run and not yet back at any time."""
+    """The run never has more than --max-unavailable nodes stopped at the same time."""
     for count, latest_stop in enumerate(run.world.stops, start=1):
         stops_so_far = run.world.stops[:count]
         unavailable_ids = [
@@ -704,7 +723,10 @@ def stops_no_broker_twice(run: SimulatedRun) -> None:
 
 
 def skips_externally_restarted_nodes(run: SimulatedRun) -> None:
-    """No node is stopped if the tool could have known that it was already restarted in this run."""
+    """The tool does not stop a node that was restarted externally during the run.
+
+    This applies only if the tool could have seen the new process before it sent the stop.
+    """
     for stop in run.world.stops:
         if could_know_process(run, stop):
             original_jvm = stop.server.jvms[0]
@@ -813,8 +835,8 @@ def classifies_shutdowns_correctly(run: SimulatedRun) -> None:
     """A shutdown that is reported as clean or unclean agrees with Kafka's clean shutdown marker."""
     for stop, record in stops_with_records(run):
         if record.was_clean is not None and stop.jvm is not None:
-            # A new process may have started and exited unobserved, which makes the marker
-            # unreliable.
+            # A new process may have started and exited without the tool noticing. Kafka's marker
+            # may then no longer describe the old process, so a mismatch is allowed.
             exited_new_jvms = [jvm for jvm in run.jvms_since(stop) if not jvm.alive]
             assert record.was_clean is stop.jvm.wrote_clean_shutdown_file or exited_new_jvms
 
@@ -895,7 +917,10 @@ def pauses_between_batches(run: SimulatedRun) -> None:
 
 
 def begins_no_batch_while_operator_holds_the_run(run: SimulatedRun) -> None:
-    """No batch begins while the operator holds the run, unless the hold has only just begun."""
+    """No batch begins while the operator has paused the run with the p key.
+
+    A key press right before a stop may come too late to prevent that stop.
+    """
     for stop in first_stops_of_batches(run):
         key_presses = [
             (at, is_held) for at, is_held in run.world.pause_key_history if at <= stop.at
@@ -931,7 +956,8 @@ def keeps_quorum_majority(run: SimulatedRun) -> None:
             MAX_QUORUM_AGE_S + suspension_allowance_s(run.schedule) + load_allowance_s(run.schedule)
         )
         since = stop.at - max_age_s
-        # If the quorum cannot spare a voter (--allow-downtime), all other voters must be caught up.
+        # A quorum of one or two voters loses its majority with any stop (--allow-downtime). In that
+        # case, all other voters must be caught up instead.
         required_count = min(run.world.controllers.majority, run.schedule.voters - 1)
         caught_up_sets = run.world.controllers.were_caught_up(since, stop.at)
         assert any(
@@ -940,12 +966,13 @@ def keeps_quorum_majority(run: SimulatedRun) -> None:
 
 
 def keeps_min_isr(run: SimulatedRun) -> None:
-    """A broker is stopped only if every partition can spare its batch (see `can_spare_batch`).
+    """A batch is stopped only if every partition keeps enough in-sync replicas without it.
 
-    The tool cannot know what happened after its last ping of the brokers and its last placement
-    request. So both must be recent, and the condition must have held at some point between them and
-    the stop, allowing for stale metadata. This does not apply to a single-broker cluster, or if the
-    tool cannot read the placement.
+    Before a stop, the tool pings the brokers and reads the partition placement. Both requests must
+    be recent. The tool cannot see later changes, so `can_spare_batch` only has to be true at some
+    moment between those requests and the stop. That period begins earlier if metadata can be stale.
+
+    This does not apply to a single-broker cluster, or if the tool cannot read the placement.
     """
     world = run.world
     schedule = run.schedule
@@ -976,10 +1003,11 @@ def stopped_ids_of_batch(run: SimulatedRun, batch_number: int) -> set[int]:
 
 
 def can_spare_batch(snapshot: MetadataSnapshot, batch_ids: set[int], schedule: Schedule) -> bool:
-    """Return whether each partition on the batch keeps enough serving ISR members without it.
+    """Return whether the batch's partitions keep enough in-sync replicas if the batch stops.
 
-    A partition needs its min ISR or all but one of its replicas, whichever is fewer. If no min ISR
-    is specified, it needs all but one.
+    Only replicas on brokers that are really serving are counted. A partition needs its min ISR or
+    all but one of its replicas, whichever is fewer. If no min ISR is specified, it needs all but
+    one.
     """
     for partition in snapshot.partitions:
         if batch_ids.isdisjoint(partition.assigned):
@@ -1054,10 +1082,11 @@ def lagging_partitions(
 
 
 def counts_no_under_replicated_check_without_isr_grace(run: SimulatedRun) -> None:
-    """Without --isr-grace, no check counts towards a streak if an ISR was shrunk throughout it.
+    """Without --isr-grace, a check must not pass if partitions were under-replicated throughout.
 
-    This covers the background partitions, except those that are being reassigned or whose topic is
-    in --accept-out-of-sync.
+    So each of the last --check-count checks before a batch must cover a moment when no background
+    partition was under-replicated. A partition is ignored if it is being reassigned, or if its
+    topic is in --accept-out-of-sync.
     """
     if run.schedule.isr_grace_s:
         return

@@ -22,7 +22,9 @@ GC_S = (1.0, 4.0)
 REASSIGNMENT_S = (1.0, 5.0)
 STALL_S = (0.5, 3.0)
 NEW_TOPIC_S = 20.0  # how long a short-lived topic exists
-BUSY_PARTITIONS = 20  # per broker; they share a fetcher, so they finish catching up together
+# The number of partitions on which each broker has to catch up. They share a fetcher, so they all
+# finish at the same time.
+BUSY_PARTITIONS = 20
 RECORDS_PER_S = 1000  # per partition
 RECORD_SIZE = 1000  # bytes
 BACKLOG = 700_000  # how many records each partition is behind when a catch-up begins
@@ -34,7 +36,8 @@ class BackgroundPartition:
 
     topic: str
     assigned: tuple[int, ...]
-    out_of_sync: tuple[int, ...] = ()  # out of the ISR although their brokers are fine
+    # The brokers that are healthy, but have dropped out of this partition's ISR.
+    out_of_sync: tuple[int, ...] = ()
     adding: tuple[int, ...] = ()
     removing: tuple[int, ...] = ()
     lag: int = 0  # how many records the replicas in ``out_of_sync`` are behind
@@ -131,7 +134,8 @@ class Background(StrictAttributes):
         if self._is_idle:
             return []
         if self._cache[0] != moment:
-            # On a real cluster, each broker shares partitions with every other.
+            # On a real cluster, each broker shares partitions with every other broker. One
+            # partition with a replica on every broker has the same effect.
             everywhere = BackgroundPartition("everywhere", self._ids)
             others = (*self._blips(moment), *self._reassignments(moment), *self._catch_ups(moment))
             self._cache = moment, [everywhere, *others, *self._new_topics(moment)]

@@ -34,8 +34,8 @@ WORLDS = {
 class Condition:
     """A kind of background activity, and how much it may slow a roll down.
 
-    ``limit`` is the maximum ratio of the roll's duration to that on an idle cluster. With 0, the
-    ratio is only reported.
+    A roll may take at most ``limit`` times as long as on an idle cluster. If ``limit`` is 0, the
+    slowdown is reported but not checked.
     """
 
     name: str

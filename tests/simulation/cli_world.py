@@ -28,7 +28,11 @@ BASE_ARGUMENTS = ("--bootstrap-server", "n1:9092", "--no-confirm")
 
 
 class PreLockedRegistry(Registry):
-    """A registry that hands the run the lock that the world already holds."""
+    """A registry that reuses the simulation's lock.
+
+    The simulation takes the lock before the tool runs. When the tool requests the lock, it gets
+    that same lock.
+    """
 
     other_run = ""
 
@@ -47,7 +51,8 @@ class PreLockedRegistry(Registry):
             with super().lock(holder) as lock:
                 yield lock
         else:
-            self.other_run = ""  # the other run's lock has expired by then
+            # If another run held the lock earlier, treat that run's lock as expired.
+            self.other_run = ""
             yield self._world.lock
 
 
@@ -90,7 +95,8 @@ class CliWorld(World):
         line = next(line for line in reversed(self.console.lines) if BASE_ARGUMENTS[0] in line)
         arguments = shlex.split(line)
         arguments = arguments[arguments.index(BASE_ARGUMENTS[0]) + len(BASE_ARGUMENTS) :]
-        # The printed timestamp is wall-clock time, so replace it with the elapsed simulated time.
+        # The resume command sets --started-before to a wall-clock time, which does not match the
+        # simulated clock. Pass the simulated seconds since the last run began instead.
         elapsed_s = self.clock.now() - self.command_started_at
         arguments[arguments.index("--started-before") + 1] = f"{elapsed_s:.0f}s"
         return self.run_cli(*arguments)

@@ -39,7 +39,8 @@ class Log:
     end: int = 0
     found_at: float = 0.0  # when clients discover its current leader
     is_reachable: bool = True  # whether clients can reach it in the current second
-    waiting: int = 0  # records that a producer has buffered for it, and cannot deliver
+    # The number of records that a producer has buffered for this partition and cannot deliver.
+    waiting: int = 0
 
 
 class Buffer(StrictAttributes):
@@ -50,7 +51,7 @@ class Buffer(StrictAttributes):
         self._records_by_second: deque[int] = deque(maxlen=DELIVERY_TIMEOUT_S)
 
     def send(self, records: int) -> None:
-        """Add the records of one second, and deliver all if the leader is reachable."""
+        """Buffer one second's records, and deliver the whole buffer if the leader is reachable."""
         if self._log.is_reachable and not self._records_by_second:
             self._log.end += records
             return
@@ -92,9 +93,10 @@ class StickyProducer(StrictAttributes):
 
 
 class TransactionalProducer(StrictAttributes):
-    """Writes to all partitions in each transaction, so one unreachable leader blocks it.
+    """A producer that writes to all partitions in each transaction.
 
-    Brokers write the commit and abort markers themselves, even if they lock clients out.
+    One unreachable leader therefore blocks the producer. A broker that rejects clients still writes
+    the commit and abort markers, because those do not come from a client.
     """
 
     def __init__(self, logs: Sequence[Log], second: int) -> None:
@@ -118,7 +120,8 @@ class Group(StrictAttributes):
     """A consumer group that keeps up with its partitions, and commits every ``commit_s``."""
 
     def __init__(self, logs: Sequence[Log], offsets_log: Log, commit_s: int, due: int) -> None:
-        self.offsets_log = offsets_log  # its leader is the group's coordinator
+        # The leader of this offsets partition is the group's coordinator.
+        self.offsets_log = offsets_log
         self.committed = {log.id: log.end for log in logs}
         self.rebalances_until = 0.0
         self._logs = logs
@@ -233,7 +236,7 @@ class Clients(StrictAttributes):
                 self._change_leader(log, next(iter(self._isr(log)), None))
 
     def led_by_others(self, preferred: Collection[int]) -> tuple[Partition, ...]:
-        """Return the partitions that these brokers should lead, but others do."""
+        """Return the partitions whose preferred leader is in ``preferred`` but is not leading."""
         self.catch_up()
         return tuple(
             Partition(log.id.topic, log.id.number, log.replicas, self._isr(log), log.leader)

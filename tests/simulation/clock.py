@@ -19,7 +19,8 @@ from tests.support.strict import StrictAttributes
 REQUEST_TIMEOUT_S = 10.0  # the timeout of a request to an unresponsive ZooKeeper or JVM
 SIMULATION_TIMEOUT_S = 200_000.0
 FOREVER = 1e9
-MIN_DELAY_S = 0.001  # a shorter time may be lost to rounding
+# Adding a shorter delay to the clock's time may have no effect, because of float rounding.
+MIN_DELAY_S = 0.001
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")

@@ -39,7 +39,9 @@ if TYPE_CHECKING:
 BROKER_PORT_BASE = 9000  # a broker's port is this plus its id
 REQUEST_LATENCY_S = 0.02  # the time for a request to arrive, including authentication
 PING_TRIPS = 3  # the round trips for TCP, TLS and ApiVersions
-LOGIN_TRIPS = 6  # those of a ping, one for SaslHandshake, and two for SCRAM
+# Connecting and authenticating takes the 3 round trips of a ping, 1 for SaslHandshake and 2 for
+# SCRAM.
+LOGIN_TRIPS = 6
 COORDINATORS = 6  # the number of brokers that lead partitions of __consumer_offsets
 SERVING = {is_kraft: ListenerStatus(serves=True, is_kraft=is_kraft) for is_kraft in (False, True)}
 TIMED_OUT = ListenerStatus(serves=False, refused=False, reason="no answer in time")
@@ -138,7 +140,8 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
     def open(self, address: Address, timeout: float, trips: int = 1) -> Iterator[Server]:
         """Simulate a request to the node at ``address`` that takes ``trips`` round trips.
 
-        The block computes the response, which then ages while it travels back to the tool.
+        The caller computes the response inside the ``with`` block. Simulated time then passes for
+        the return trip, so the response may be stale when the tool receives it.
         """
         node = self._node_at(address)
         until = self._clock.now() + timeout
@@ -168,7 +171,8 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
         return REQUEST_LATENCY_S + self._response_latency_s(node) + (trips - 1) * self.round_trip_s
 
     def _response_latency_s(self, node: Server) -> float:
-        # With ZooKeeper, ``response_time_s`` is the latency of the metrics instead.
+        # ``response_time_s`` delays Kafka requests only in KRaft mode. In ZooKeeper mode, it delays
+        # the metrics requests.
         read_s = node.behaviour.response_time_s if self._world.is_kraft else 0.0
         return (read_s + self.round_trip_s) / 2
 
@@ -241,7 +245,8 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
         return statuses
 
     def _record_read(self, *nodes: Server) -> None:
-        # With ZooKeeper, reading the metrics sets ``read_at``.
+        # In ZooKeeper mode, ``read_at`` is the time of the last metrics request. A Kafka request
+        # must not change it.
         if not self._world.is_kraft:
             return
         for node in nodes:
@@ -256,7 +261,8 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
             snapshot = self._snapshot_of(node)
             listed_ids = {server.id for server in self._world.nodes if server.is_broker}
             fenced = None
-            if self._world.schedule.migrates:  # Kafka 3.9
+            # A migrating cluster runs Kafka 3.9, whose response does not list fenced brokers.
+            if self._world.schedule.migrates:
                 listed_ids = snapshot.members | (
                     frozenset() if node.is_in_kraft else snapshot.in_zookeeper_mode
                 )
@@ -410,7 +416,9 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
         self, address: Address, partitions: Sequence[Partition], timeout: float
     ) -> None:
         with self._forward_to_controller(address, timeout):
-            if self._world.clients:  # all other partitions are led by their first replica
+            # Only the partitions of the simulated clients need an election. All other partitions
+            # are led by their first replica.
+            if self._world.clients:
                 self._world.clients.elect(partitions)
 
 

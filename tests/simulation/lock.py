@@ -44,6 +44,6 @@ class RecordingLock(StrictAttributes):
         self.marker = text
 
     def release(self) -> None:
-        """Release the lock, as far as possible if the tool was killed."""
+        """Release the lock. If the tool was killed, the release may be left incomplete."""
         with suppress(Killed):
             self._holding.close()

@@ -74,7 +74,8 @@ class Machine(StrictAttributes):
         self.refused_stops = 0  # how many of the next stop commands fail to reach the machine
         # Until this time, systemd does not respond and another process looks like the node.
         self.duplicate_process_until = 0.0
-        # A node of another cluster runs here, and one of our nodes may run in a container.
+        # If a stop command is set up to stop another cluster's node, this machine runs such a
+        # foreign node.
         self.shows_foreign_node = any(
             node.behaviour.stop.stops_nodes in STOPS_FOREIGN_NODE for node in servers
         )
@@ -175,7 +176,8 @@ class Machine(StrictAttributes):
         }
         for node in nodes[stops_nodes]:
             was_running = node.alive and not node.jvm.is_stop_requested
-            # After the run, the tool cannot start the node again.
+            # Record the nodes that this command stops by accident, because the tool has to start
+            # them again. After the run, the tool can no longer do that.
             if node is not server and was_running and not self._world.is_over:
                 self._world.also_stopped.append(node)
             node.should_run = False
@@ -279,7 +281,10 @@ class Machine(StrictAttributes):
         yield "script yes"
 
     def _unit_lines(self, server: Server) -> Iterator[str]:
-        """Yield the unit's properties from systemd. A hidden node is not run by systemd."""
+        """Yield the properties of the node's systemd unit.
+
+        A node whose process is not visible on the host has no unit, so nothing is yielded for it.
+        """
         jvm = server.jvm
         behaviour = server.behaviour
         if (

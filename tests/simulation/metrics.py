@@ -104,7 +104,8 @@ class Proxy(StrictAttributes):
             in_sync = world.metadata.at(self._clock.time).in_sync
             under_replicated = len(world.servers) - len(in_sync | {server.id})
             for partition in world.background.at(self._clock.time):
-                # Kafka's metric leaves out the replicas that a reassignment adds.
+                # Kafka does not count a partition as under-replicated just because a reassignment
+                # is adding a replica to it.
                 if not partition.out_of_sync or partition.adding:
                     continue
                 is_leader = partition.isr(in_sync)[:1] == (server.id,)
@@ -121,8 +122,8 @@ class Proxy(StrictAttributes):
 class Exporter(Proxy):
     """The Prometheus exporter of one broker.
 
-    It does not identify the process. A stale response is reported as stale, because no two real
-    scrapes are identical.
+    Its metrics do not identify the broker's process. Two real scrapes are never identical, so the
+    tool can recognize a cached response. This class therefore reports a cached response as stale.
     """
 
     shows_process = False

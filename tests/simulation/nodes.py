@@ -20,8 +20,8 @@ class Node(Server):
     follows the quorum.
     """
 
-    # A broker still serves during a controlled shutdown, and the tool checks for a
-    # shutdown only on the node that it is restarting.
+    # A broker in controlled shutdown still serves requests, so it appears healthy. The tool checks
+    # for a shutdown only on the node that it is restarting.
     healthy_states = (RUNNING, PENDING_CONTROLLED_SHUTDOWN)
 
     def __init__(
@@ -49,7 +49,7 @@ class Node(Server):
 
     @property
     def behind_s(self) -> float:
-        """How long ago (s) its metadata last matched the quorum's."""
+        """The seconds since this node's metadata last matched the quorum's metadata."""
         now = self._clock.time
         if self.lags:
             return now - self.lag_since
@@ -63,14 +63,14 @@ class Node(Server):
 
     @property
     def metadata_current_until(self) -> float:
-        """The time up to which its metadata is current."""
+        """The time up to which this node has received all metadata changes."""
         if self.hides_stale_metadata:
             return self.stale_metadata_from
         return max(self._clock.time - self.behind_s, 0.0)
 
     @property
     def is_in_kraft(self) -> bool:
-        """Whether it runs in KRaft mode. During a migration, that takes a restart."""
+        """Whether the node runs in KRaft mode. A migrating node does so only after a restart."""
         return len(self.jvms) > 1 or not self._world.schedule.migrates
 
     @property
@@ -180,7 +180,7 @@ class Node(Server):
             self._schedule_step(jvm, seconds, lambda: self._catch_up(jvm))
 
     def serve_stale_metadata(self, seconds: float) -> None:
-        """Keep responding with the current metadata for a while, and appear to be caught up."""
+        """Freeze this node's metadata for ``seconds``, while the node still appears caught up."""
         now = self._clock.time
         self.stale_metadata_from = now
         self.stale_metadata_until = now + seconds
@@ -188,7 +188,8 @@ class Node(Server):
     def _follow_quorum(self, jvm: SimulatedJvm) -> None:
         if jvm is self.jvm and jvm.alive and not jvm.is_stop_requested and not self.frozen:
             self.votes = self.is_voter
-            if self.lags and self.left_at is not None:  # it has not caught up since it left
+            # The node is still behind, so its lag began when it stopped following the quorum.
+            if self.lags and self.left_at is not None:
                 self.lag_since = self.left_at
             self.left_at = None
             if not self.is_broker:
@@ -196,7 +197,7 @@ class Node(Server):
             self._world.record_state()
 
     def _join(self, jvm: SimulatedJvm) -> None:
-        """Make a dedicated controller a member, which it is as soon as it follows the quorum."""
+        """Register a dedicated controller as a member, now that it follows the quorum."""
         self.czxid = self._world.next_czxid()
         self._registered_jvm = jvm
         jvm.is_responding = True

@@ -48,7 +48,9 @@ class SimulatedOffsets(BrokerOffsets):
         self, broker_id: int, partitions: Collection[PartitionId], timeout: float
     ) -> dict[PartitionId, int]:
         with self._client.open(self._address_of(broker_id), timeout) as server:
-            if all(partition.topic == "topic" for partition in partitions):  # no client uses it
+            # No simulated client writes to the topic named "topic", so the world supplies its
+            # offset.
+            if all(partition.topic == "topic" for partition in partitions):
                 offset = self._world.high_watermark_of(server)
                 return {} if offset is None else dict.fromkeys(partitions, offset)
             logs = self._clients_now().logs

@@ -54,7 +54,7 @@ class Controllers(StrictAttributes):
 
     @property
     def is_healthy(self) -> bool:
-        """Whether the quorum is healthy, as far as its leader can have noticed yet."""
+        """Whether the quorum is healthy, ignoring failures too recent for its leader to notice."""
         return self.leader is not None and all(
             self._was_recently_available(node) for node in self.voters
         )

@@ -22,7 +22,8 @@ class SentCommand:
     runs_until: float = 0.0
     is_visible_on_host: bool = True  # the host can report whether the command is still running
     may_kill_until: float = 0.0  # until then, the command may still kill a process as its last step
-    # The fewest fresh responses that the health checks got from any broker since the last stop.
+    # Each broker has given the health checks at least this many fresh (uncached) responses since
+    # the previous batch was stopped.
     fresh_responses: int = 0
     is_voter: bool = False
     process_searched_at: float = 0.0  # when the host was last searched for the broker's process

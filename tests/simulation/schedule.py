@@ -33,7 +33,8 @@ OWN_AND_FOREIGN_NODE = "own and foreign node"
 class CommandBehaviour(CompactRepr):
     """The behaviour of one stop or start command. Times are measured from when it is sent."""
 
-    # None is treated as True. A command with a non-zero exit code must set this explicitly.
+    # Whether the command really stops or starts the node. None is treated as True. A command can
+    # fail and still take effect, so a non-zero ``exit_code`` requires True or False here.
     takes_effect: bool | None = None
     effect_after_s: float = 0.0
     exits_after_s: float | None = 0.1  # None means that the command hangs
@@ -98,7 +99,8 @@ class BrokerBehaviour(CompactRepr):
     registers_after_s: float = 2.0
     running_after_s: float = 0.2
     catch_up_s: float = 3.0
-    # How long each new JVM runs before it crashes. Later JVMs keep running.
+    # The nth value is how long the nth new JVM runs before it crashes. Once the values are used up,
+    # new JVMs keep running.
     crashes_after_s: tuple[float, ...] = ()
     restarts_on_crash: bool = False
     restart_delay_s: float = 3.0  # the delay before the supervisor restarts a crashed JVM
@@ -108,7 +110,8 @@ class BrokerBehaviour(CompactRepr):
     # The error that Kafka's own configuration check reports once the broker is stopped.
     config_error: str = ""
     uses_openrc: bool = False  # OpenRC manages the broker, and gives up on stopping it
-    needs_zookeeper: bool = False  # it exits if it cannot register within SESSION_S of its launch
+    # If true, the broker exits when it cannot register within SESSION_S of its launch.
+    needs_zookeeper: bool = False
     stop: CommandBehaviour = CommandBehaviour(exits_after_s=3.0)
     # One entry for each start attempt, in order. Any further attempt succeeds: see `every_attempt`.
     start_attempts: tuple[CommandBehaviour, ...] = ()
@@ -117,9 +120,11 @@ class BrokerBehaviour(CompactRepr):
     # How long the broker's JMXProxy caches responses, if the cache cannot be cleared.
     metrics_cache_s: float | None = None
     response_time_s: float = 0.0  # how long one reading takes
-    coordinator_load_s: float = 0.0  # how long its coordinators load once it is a member (KRaft)
+    # How long the broker's coordinators take to load after the broker registers (KRaft only).
+    coordinator_load_s: float = 0.0
     process_search_s: float = 0.0  # how long the host takes to search for its process (KRaft)
-    # The JVM names its threads, so the host can detect a controlled shutdown. Java 8 does not.
+    # Whether a controlled shutdown can be detected on the host. Detection relies on the JVM's
+    # thread names, which Java 8 does not expose.
     is_shutdown_detectable: bool = True
     # The host lets the guard keep running after the tool disconnects.
     guard_survives_logout: bool = True
@@ -236,10 +241,13 @@ class BackgroundLoad(CompactRepr):
     isr_blip_every_s: float = 0.0  # a follower leaves the ISR of one partition for 5 to 15 s
     same_partition: bool = False  # every blip affects the same partition
     gc_pause_every_s: float = 0.0  # each broker pauses for 1 to 4 s
-    reassignment_every_s: float = 0.0  # a reassignment of 1 to 5 s
+    # The interval between partition reassignments, each of which lasts 1 to 5 s.
+    reassignment_every_s: float = 0.0
     new_topic_every_s: float = 0.0  # a topic is created, and soon deleted
     tool_stall_every_s: float = 0.0  # the tool's process is suspended for up to 3 s
-    round_trip_s: float = 0.0  # the latency to every node and host; listeners have TLS and SCRAM
+    # The round-trip time to every node and host. A new Kafka connection takes extra round trips for
+    # TLS and SCRAM.
+    round_trip_s: float = 0.0
     metadata_decoding_s: float = 0.0  # the time to transfer and decode all partition metadata
     catch_up_s: float = 0.0  # how long the first ``big_brokers`` take to catch up after a restart
     big_brokers: int = 2
@@ -263,7 +271,8 @@ class Schedule(CompactRepr):
     marker_write_s: float = 0.0  # how long it takes to write the recovery marker
     plan_size: int | None = None  # how many of the nodes are in the plan
     max_unavailable: int = 1  # the maximum number of nodes that are restarted at a time
-    # The metrics come from Prometheus exporters, so only the hosts can identify the processes.
+    # If true, the metrics come from Prometheus exporters. Exporters do not identify a broker's
+    # process, so the tool has to look the process up on the host.
     uses_exporters: bool = False
     registry: str = ZOOKEEPER
     has_usable_listener: bool = False  # with ZooKeeper, the tool can also use the Kafka protocol

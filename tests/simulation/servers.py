@@ -107,7 +107,7 @@ class Server(StrictAttributes):
 
     @property
     def metadata_current_until(self) -> float:
-        """The time up to which its metadata is current."""
+        """The time up to which this broker has received all metadata changes."""
         return self._clock.time
 
     @property
@@ -184,7 +184,9 @@ class Server(StrictAttributes):
         self._schedule_step(jvm, recovery_after_s, lambda: self._set_state(jvm, RECOVERY))
         self._schedule_step(jvm, registered_after_s, lambda: self._register(jvm))
 
-        attempt = len(self.jvms) - 2  # counted from 0, without the original JVM
+        # The first restart is attempt 0. At that point, ``jvms`` has two entries: the original JVM
+        # and the new one.
+        attempt = len(self.jvms) - 2
         if attempt < len(behaviour.crashes_after_s):
             self._clock.call_later(behaviour.crashes_after_s[attempt], lambda: self.crash(jvm))
 
@@ -221,7 +223,10 @@ class Server(StrictAttributes):
             self.restarts = restarts + 1
 
     def _schedule_step(self, jvm: SimulatedJvm, seconds: float, step: Callable[[], None]) -> None:
-        """Schedule a JVM's step, which is delayed while it is frozen and dropped if it exits."""
+        """Run ``step`` after ``seconds``.
+
+        The step is postponed while the JVM is frozen. It is dropped if the JVM exits first.
+        """
 
         def run_step() -> None:
             now = self._clock.time

@@ -275,7 +275,7 @@ KRAFT_KINDS = (
 )
 PROCESS_SEARCH_TIMES_S = one_of(0.0, 0.3, 2.0, 8.0)
 COORDINATOR_LOAD_TIMES_S = one_of(0.0, 10.0, 60.0)
-# A listener that is slower than these is always treated as unresponsive.
+# The tool always treats a slower listener as unresponsive, so longer times are left out.
 RESPONSE_TIMES_S = one_of(0.0, 0.0, 0.5, 1.5)
 KRAFT_BEHAVIOURS = st.builds(
     lambda behaviour, search_s, load_s, is_shutdown_detectable, response_s: replace(
@@ -339,10 +339,11 @@ KRAFT_FAULT_GROUPS = st.one_of(
 
 
 def _make_consistent(schedule: Schedule) -> Schedule:
-    """Make a schedule consistent.
+    """Adjust randomly drawn settings that do not fit together.
 
-    A combined cluster has no dedicated controllers. Three replicas are spread over three racks of
-    two brokers each, so that the brokers of a rack can be restarted together.
+    A combined cluster has no dedicated controllers, so the run restarts its brokers instead. A run
+    in batches with replication factor 3 gets six brokers. They form three racks of two, and the
+    brokers of a rack can be restarted together.
     """
     if schedule.combined and schedule.roles == "controllers":
         schedule = replace(schedule, roles="brokers")
@@ -381,7 +382,8 @@ def _on_one_machine(
 
     ``stops_nodes`` selects which of them a stop command stops.
     """
-    # --reboot refuses shared hosts, and a task receives only the host name, not the node.
+    # Remove the tasks that cannot work on a shared machine. The tool refuses --reboot there. A
+    # Python task receives only the host name, so it cannot tell apart nodes that share that name.
     task_runs_on_host = schedule.post_stop is not None and schedule.post_stop.on_host
     if share_host_name:
         schedule = replace(schedule, pre_stop=None, post_start=None)
@@ -435,9 +437,10 @@ def _stop_intervals(schedule: Schedule) -> list[float]:
 
 
 def _timed_before_stop(schedule: Schedule, stop: int, faults: list[Fault]) -> Schedule:
-    """Move each fault to its ``delay_s`` before a stop, where it makes the tool's readings stale.
+    """Reschedule each fault to occur ``delay_s`` seconds before the selected stop command.
 
-    Random timing would rarely hit that window.
+    A fault at that moment makes the tool's last readings stale. Random timing would rarely hit that
+    window.
     """
     intervals_s = _stop_intervals(schedule)
     stop = min(stop, len(intervals_s) - 1)
@@ -519,7 +522,8 @@ def _with_background_load(
 ) -> Schedule:
     """Return a schedule of at least four brokers with this background activity.
 
-    Without the Kafka protocol, the tool knows neither topic names nor replica lag.
+    The tool learns topic names and replica lag only through the Kafka protocol. If the tool cannot
+    use that protocol, the schedule gets no accepted topic and no long catch-up.
     """
     accepted = ("hot",) if accepts_hot_topic else ()
     if schedule.registry != KRAFT and not schedule.has_usable_listener:

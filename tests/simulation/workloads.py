@@ -103,7 +103,10 @@ def _add_consumer(clients, topic, deploys, random):
 
 
 def lagging(group, logs):
-    """Return the work of a consumer that is far behind, and reads one partition at a time."""
+    """Put a consumer group far behind, and return a function that simulates one second of it.
+
+    The group reads one partition at a time, and moves to the next partition every minute.
+    """
     for log in logs:
         log.end += 1_000_000
 

@@ -400,7 +400,8 @@ class World(StrictAttributes):
     def is_healthy(self) -> bool:
         if self.check_command_error():
             return False
-        # A KRaft leader does not notice at once that it has lost its majority.
+        # A KRaft leader does not notice at once that it has lost its majority. The quorum is
+        # therefore treated as down only when it has no leader.
         is_down = self.controllers.leader is None if self.is_kraft else self.is_registry_down
         is_registry_usable = not is_down and not self.is_registry_unreachable
         if self.is_kraft and not any(node.can_describe_quorum for node in self.nodes):
@@ -439,7 +440,7 @@ class World(StrictAttributes):
 
     @property
     def is_loading_coordinators(self) -> bool:
-        """Whether coordinators are loading in the process that replaced the one stopped last."""
+        """Whether the last stopped broker has restarted and is still loading its coordinators."""
         if not self.stops:
             return False
         stop = self.stops[-1]
@@ -550,7 +551,11 @@ class World(StrictAttributes):
         self._schedule_faults_after_stop(len(self.stops))
 
     def _take_fresh_responses(self) -> int:
-        """Return the fewest fresh responses the checks got from any node since the last batch."""
+        """Return the lowest count of fresh responses among the nodes, and reset the counts.
+
+        The counts cover the health checks since the previous batch. All stops of one batch get the
+        same result.
+        """
         previous_stop = self.stops[-1] if self.stops else None
         if previous_stop is not None and previous_stop.batch == len(self.batches):
             return previous_stop.fresh_responses
@@ -772,7 +777,9 @@ class World(StrictAttributes):
         self.roll = self.make_roll()
         try:
             outcome = self.restart_plan()
-            self.lock.release()  # as in main(), so that nothing blocks after the final message
+            # Release the lock before the final message, as main() does. A slow release then cannot
+            # delay the exit after that message.
+            self.lock.release()
             if not self.clock.is_killed:
                 self.report.end(outcome)
                 return outcome.status
@@ -817,7 +824,9 @@ class World(StrictAttributes):
         )
 
     def _up_ids(self) -> frozenset[int]:
-        if self.is_kraft:  # a temporarily fenced broker is not down
+        # A temporarily fenced KRaft broker is not down, so check its process instead of its
+        # registration.
+        if self.is_kraft:
             return frozenset(
                 node.id for node in self.nodes if node.alive and node.jvm.state == RUNNING
             )

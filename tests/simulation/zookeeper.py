@@ -138,7 +138,9 @@ class AsyncResult:
 
     def get(self, timeout: float = SIMULATION_TIMEOUT_S) -> Any:
         until = self._clock.now() + timeout
-        if self._due > self._clock.time:  # requests are pipelined
+        # Requests are pipelined, so this response may have arrived while the caller was waiting for
+        # another one.
+        if self._due > self._clock.time:
             self._clock.sleep(min(self._due - self._clock.time, timeout))
         while (silent_s := self._ensemble.silent_s) > 0:
             self._clock.sleep(min(silent_s, until - self._clock.now()))

@@ -13,7 +13,8 @@ CONSTRUCTORS = ("__init__", "__post_init__")
 class StrictAttributes:
     """An attribute is declared if the class has or annotates it, or if a constructor assigns it."""
 
-    # The names that have passed the check, which is too slow for every simulated event.
+    # The attribute names that are known to be declared. They are cached, because checking every
+    # assignment would slow the simulation down.
     _declared: ClassVar[set[str]]
 
     def __init_subclass__(cls) -> None:

@@ -55,8 +55,10 @@ def assert_no_data_loss(produced: ProducerResult) -> None:
 
 
 def assert_complete_roll(lab: BaseLab, result: CompletedRun, order: Sequence[int]) -> None:
-    """Check that each node was restarted once, in this order, one broker and one voter at a
-    time."""
+    """Check that each node was restarted once, in this order.
+
+    At most one broker and one voter may have been down at a time.
+    """
     observer = lab.observer
     assert result.exit_code == 0, result.output
     assert wait_until(lambda: observer.restarted() == list(order), timeout=5), result.output

@@ -63,7 +63,10 @@ class FastClock(StrictAttributes, Threads):
                 return done, pending
 
     def _real_step(self, until: float) -> float:
-        """Return how long to wait (real s) before the next reading; 0 once ``until`` has come."""
+        """Return how many real seconds to wait before reading the clock again.
+
+        The result is 0 once the clock has reached ``until``.
+        """
         return min(max(until - self.now(), 0.0), MAX_ADVANCE_S) / self._speed
 
     def advance(self, seconds: float) -> None:

@@ -185,8 +185,8 @@ class FakeState(StrictAttributes):
     def all_topics(self, version: int, encode: Callable[[], bytes]) -> bytes:
         """Return the Metadata response for all topics.
 
-        It is encoded once per dict of topics, for all nodes that share this state, because 100,000
-        partitions take 0.7 s.
+        Encoding 100,000 partitions takes 0.7 s, so the response is cached for each dict of topics.
+        All nodes that share this state also share the cache.
         """
         cache_key = (
             version,
@@ -386,7 +386,9 @@ class FakeCluster(StrictAttributes):
         for node_id in ids or self.nodes:
             for name, value in values.items():
                 setattr(self.nodes[node_id].state, name, value)
-            if "versions" in values:  # API versions only change with a restart
+            # A real node must restart to change its API versions, and a restart closes its
+            # connections.
+            if "versions" in values:
                 self.nodes[node_id].hang_up()
 
     def set_quorum_position(
@@ -491,7 +493,9 @@ class Session(StrictAttributes):
         return {"error_code": code_of(error), "mechanisms": offered}
 
     def _sasl_authenticate(self, request: Any) -> Any:
-        if self._mechanism != PLAIN:  # an untrustworthy SCRAM challenge, with only one iteration
+        # This fake never completes SCRAM. It sends a challenge with an iteration count of 1, which
+        # is too weak for a client to trust.
+        if self._mechanism != PLAIN:
             nonce = bytes(request.auth_bytes).rpartition(b"r=")[2]
             return {"auth_bytes": b"r=" + nonce + b"x,s=c2FsdA==,i=1"}
         _, user, password = bytes(request.auth_bytes).decode().split("\0")
@@ -550,7 +554,9 @@ class Session(StrictAttributes):
             is_consumer = request.replica_id == CONSUMER_REPLICA_ID
             if is_consumer and self._leads(topic, partition.partition_index):
                 return {**fields, "offset": (log.end if log else 0) + self._state.written()}
-            if log is None or request.replica_id != DEBUGGING_REPLICA_ID:  # as a follower responds
+            # A follower returns offsets only if it has the log and the request uses the debugging
+            # replica id.
+            if log is None or request.replica_id != DEBUGGING_REPLICA_ID:
                 error = "NOT_LEADER_FOR_PARTITION" if topic in self._state.topics else UNKNOWN_TOPIC
                 return {**fields, "error_code": code_of(error)}
             offsets = {LATEST_TIMESTAMP: log.end, EARLIEST_TIMESTAMP: log.start}
@@ -616,7 +622,7 @@ class Session(StrictAttributes):
         return {"topics": [{"name": name, "partitions": topics[name]} for name in topics]}
 
     def _describe_log_dirs(self, request: Any) -> Any:
-        """Every replica also has an empty future copy in a second directory."""
+        """List each requested replica, and an empty future replica in a second log directory."""
         wanted = {(topic.topic, number) for topic in request.topics for number in topic.partitions}
 
         def directory(is_future: bool) -> Any:
@@ -723,7 +729,8 @@ class Session(StrictAttributes):
                 "acls": [],
             }
             for name, pattern_type in self._state.acls.items()
-            if filters == (None, None, None)  # "" is not a wildcard, and matches nothing
+            # Only a null filter is a wildcard. An empty string matches no ACL.
+            if filters == (None, None, None)
         ]
         return {"resources": resources}
 

@@ -28,7 +28,8 @@ def programs_in(directory: Path) -> list[int]:
 
 def _take_terminal() -> None:
     fcntl.ioctl(0, termios.TIOCSCTTY, 0)
-    # SIGINT is ignored if the tests run in the background.
+    # Tests that run as a background job inherit an ignored SIGINT. Restore the default handler, so
+    # that Ctrl-C works in this terminal.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 
@@ -88,7 +89,8 @@ class Shell:
     def wait_until_blocked(self) -> None:
         """Wait until all threads of the foreground job sleep.
 
-        If a signal arrives just before a blocking read, Python handles it only after that read.
+        Call this before sending a signal. If a signal arrives just before a blocking read, Python
+        handles the signal only after that read returns.
         """
         threads = Path(f"/proc/{os.tcgetpgrp(self._master)}/task")
 
@@ -102,7 +104,8 @@ class Shell:
     def require_lines(self) -> None:
         """Assert that a newly started program finds the terminal in canonical mode with echo on."""
         self.type("stty -a | tr ' ;' '\\n\\n' | grep -xE -e '-?(icanon|echo)' | tr '\\n' ,\n")
-        modes = self.wait_for("echo,")  # a mode that is off has a - before it
+        # stty prints a disabled mode with a leading minus, such as "-echo".
+        modes = self.wait_for("echo,")
         assert modes.endswith("icanon,") and not modes.endswith("-icanon,")
 
     def hang_up(self) -> None:

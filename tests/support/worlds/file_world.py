@@ -16,7 +16,10 @@ LOSES_DATA = "restart-loses-data"
 
 
 class FileWorld(World):
-    """Three brokers with one properties file. A process keeps what it read at its start."""
+    """Three brokers that have the same properties file.
+
+    A broker reads the file when it starts, so a change takes effect only after a restart.
+    """
 
     def __init__(self, running, in_file, **schedule):
         self.in_file = in_file
@@ -53,7 +56,7 @@ class FileWorld(World):
         pass
 
     def fail_settings_requests(self, numbers):
-        """Let these DescribeConfigs requests time out, counted from 1."""
+        """Make the DescribeConfigs requests with these numbers time out. The first is number 1."""
         request = self.registry.running_settings
         requested_ids = []
 

@@ -34,8 +34,8 @@ IDENTIFICATIONS: dict[str, dict[str, Any]] = {
     BY_HOST: {"registry": KRAFT},
     BY_HOST_WITH_EXPORTER: {"uses_exporters": True},
 }
-# Some behaviour needs a metrics source, such as a cache with stale responses, or a process that is
-# not visible on its host.
+# Marks a test that needs a metrics source, for example because it uses stale cached metrics or a
+# process that is not visible on its host.
 ONLY_WITH_METRICS = pytest.mark.parametrize("make_restart", [BY_METRICS], indirect=True)
 ONLY_WITHOUT_METRICS = pytest.mark.parametrize("make_restart", [BY_HOST], indirect=True)
 

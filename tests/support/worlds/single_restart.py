@@ -26,7 +26,8 @@ from tests.support.worlds.schedules import HEALTHY_BROKER
 class SingleRestartWorld(World):
     """A run whose plan has only broker 1, with Python callbacks as its tasks.
 
-    The ``unplanned_brokers`` are never stopped, so use `World` to test that a roll stops early.
+    The run never stops the ``unplanned_brokers``, even if it succeeds. To test that a roll aborts
+    before the next broker, use `World` instead.
     """
 
     def __init__(
