@@ -65,7 +65,11 @@ def test_replaced_stdout_does_not_change_the_exit_code() -> None:
 
 
 def test_broker_stopped_by_another_run_is_not_a_usage_error() -> None:
-    """Broker 1 is missing because Ann's run stopped it. Exit code 6 means the lock is held."""
+    """Ann's run holds the lock and has stopped broker 1, which --broker-ids includes.
+
+    An id that is not in the cluster is normally a usage error. Here the tool must instead report
+    the other run, and exit with code 6 (locked).
+    """
     with FakeCluster() as kafka:
         groups = FakeGroups(FastClock(speed=5), count=1)
         address = groups.coordinator = kafka.nodes[2].address
@@ -145,7 +149,11 @@ def test_usage_error_is_one_line_and_leaves_the_report_unchanged(tmp_path: Path)
 
 
 def test_socket_does_not_reuse_the_descriptor_of_a_closed_stream() -> None:
-    """With the standard streams closed, the tool's output must not go to the ZooKeeper socket."""
+    """The tool starts with stdin, stdout and stderr closed.
+
+    A new socket gets the lowest free file descriptor, so the ZooKeeper socket could take the place
+    of one of these streams. The tool must prevent that, or its messages would go to ZooKeeper.
+    """
     with socket.create_server(("127.0.0.1", 0)) as server:
         zookeeper = f"127.0.0.1:{server.getsockname()[1]}"
         command = shlex.join([*MODULE_COMMAND, "--zookeeper", zookeeper, "--no-confirm"])

@@ -89,7 +89,12 @@ def test_printed_schedule_can_be_parsed_for_a_replay() -> None:
 def test_interrupted_run_resumes_and_reports_earlier_failures(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Every batch has a saved result with one violation, and the file ends in a partial line."""
+    """The exhaustive fault search resumes from done.jsonl, which has a line per finished batch.
+
+    Here every batch has finished, and each found one violation of the rule has_no_defect. An
+    interruption left a partial last line. The search must remove that line, repeat no batch, and
+    exit with code 1 because of the saved violations.
+    """
     batch_keys = [batch.key for batch in batches(PLANS)]
     assert len(set(batch_keys)) == len(batch_keys)
     results = [

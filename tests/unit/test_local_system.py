@@ -76,6 +76,7 @@ def test_macos_gets_its_own_socket_option(simulated_macos, monkeypatch):
 
 @pytest.mark.parametrize(("platform", "is_outage"), [("darwin", True), ("linux", False)])
 def test_an_unknown_name_may_be_a_resolver_outage_only_on_macos(monkeypatch, platform, is_outage):
+    """macOS also reports an unknown name (EAI_NONAME) when no name server responds."""
     monkeypatch.setattr(sys, "platform", platform)
     error = socket.gaierror(socket.EAI_NONAME, "not known")
     assert local_system.may_be_resolver_outage(error) == is_outage
@@ -86,7 +87,11 @@ def test_an_unknown_name_may_be_a_resolver_outage_only_on_macos(monkeypatch, pla
     [(256, resource.RLIM_INFINITY, [10240]), (256, 4096, [4096]), (100_000, 100_000, [])],
 )
 def test_the_limit_on_open_files_is_raised_as_far_as_allowed(monkeypatch, soft, hard, expected):
-    """``expected`` lists the new soft limit, or is empty if the limit is already high enough."""
+    """The tool wants 65536 open files, but the hard limit or the operating system may allow fewer.
+
+    ``expected`` contains the soft limit that the tool sets. It is empty if the existing limit is
+    already high enough.
+    """
     applied_limits = []
 
     def set_limit(_resource, limits):

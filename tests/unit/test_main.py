@@ -74,19 +74,23 @@ def test_interrupted_prompt_is_followed_by_a_newline(world: SingleRestartWorld) 
     with pytest.raises(Interrupted) as raised:
         confirm(settings, cluster, brokers=plan, report=report)
 
-    # The code is the same as for the reply "no", so no notification is sent.
+    # The tool treats Ctrl-C at the prompt as the reply "no".
     assert raised.value.code == "not-confirmed"
     assert writer.lines[-2:] == ["Restart 1 broker of zk, one at a time? [y/N] ", "\n"]
 
 
 def test_run_continues_after_reacquiring_the_lock_if_no_jvm_changed() -> None:
-    # After the sessions expire, the same JVM registers again.
+    """All sessions expire before the stop, so the run loses its lock and takes it again.
+
+    The broker still has the same JVM, which shows that no other run restarted it in the meantime.
+    The run may therefore continue. Before the stop, it repeats its two healthy checks, which are
+    one check interval apart.
+    """
     expiry = Fault(FaultKind.ALL_SESSIONS_EXPIRE, delay_s=4)
     world = SingleRestartWorld(HEALTHY_BROKER, expiry)
 
     assert world.run().exit_code == 0
     assert any("[lock-taken-again]" in line for line in world.console.errors)
-    # The stop waits for two more healthy checks, one interval apart.
     assert world.stops[0].at >= world.began + expiry.delay_s + world.schedule.check_interval_s
 
 
@@ -209,6 +213,11 @@ def test_a_post_start_task_runs_once_the_cluster_is_healthy_again() -> None:
 
 
 def test_run_waits_for_health_after_a_disruptive_post_start_task(world: SingleRestartWorld) -> None:
+    """A post-start task makes the metrics unavailable for 35 s.
+
+    After the task, the run needs two new healthy checks, 5 s apart. It therefore cannot finish
+    until 40 s after the outage began.
+    """
     outage_times = []
 
     def interrupt_metrics() -> None:
@@ -219,7 +228,6 @@ def test_run_waits_for_health_after_a_disruptive_post_start_task(world: SingleRe
     result = world.run()
 
     assert result.exit_code == 0
-    # The outage lasts 35 s, and two new healthy checks take another 5 s.
     assert result.at - outage_times[0] >= 40
 
 
@@ -640,7 +648,11 @@ def test_late_broker_does_not_hide_that_another_broker_in_its_batch_is_down() ->
 
 
 def test_second_signal_exits_promptly_with_commands_despite_a_lost_broker() -> None:
-    """While broker 2 is slow to restart, broker 1 crashes and the operator sends two signals."""
+    """While broker 2 is slow to restart, broker 1 crashes and the operator sends two signals.
+
+    A second signal aborts the run at once, so the tool must wait for neither broker. It must still
+    print a recovery command for each of them.
+    """
     first_broker_crashes = Fault(FaultKind.CRASHES, node_index=0, after_stop=2)
     signals = Signal(after_stop=2, delay_s=30.0), Signal(after_stop=2, delay_s=31.0)
     brokers = HEALTHY_BROKER, BrokerBehaviour(registers_after_s=99.0)
@@ -673,7 +685,11 @@ def test_second_signal_exits_promptly_with_commands_despite_a_lost_broker() -> N
 def test_start_command_is_printed_before_the_final_status_command(
     behaviour: BrokerBehaviour, advice: str
 ) -> None:
-    """The operator should check the status first, so the start command is only mentioned."""
+    """Broker 1 does not come back, but its process may be running.
+
+    The operator should check that first, so the run ends with only the status command. An earlier
+    message gives the start command, in case the broker is not running.
+    """
     world = SingleRestartWorld(behaviour)
     world.run_expecting(exit_code=ExitStatus.BROKER_DOWN)
 
@@ -998,7 +1014,11 @@ def test_a_post_stop_task_may_reboot_the_host(uses_exporters: bool) -> None:
 
 
 def test_broker_that_may_still_exit_is_left_to_the_guard() -> None:
-    """The guard on the host starts the broker after the tool exits, as if the tool were killed."""
+    """Broker 1 takes 400 s to shut down, and the tool gives up before then.
+
+    The guard is a script on the host that starts the broker if the tool disappears. The tool must
+    leave the guard running, so that the broker is started once its shutdown ends.
+    """
     world = SingleRestartWorld(BrokerBehaviour(unregisters_after_s=400.0))
     result = world.run()
 

@@ -128,7 +128,7 @@ def test_name_is_resolved_again_only_when_its_cache_entry_is_stale(
     fake_network.outcomes = {IPV4_ADDRESS: CONNECTED}
     dns_cache: Names = {}
 
-    # A cache entry is fresh for 1 s.
+    # A cache entry is fresh for 1 s, so only the connections at 100.0 s and 101.1 s need a lookup.
     for now, expected_lookups in ((100.0, 1), (100.9, 1), (101.1, 2), (102.0, 2)):
         connect(HOST, timeout=1.0, names=dns_cache)
         assert fake_network.lookup_count == expected_lookups, now

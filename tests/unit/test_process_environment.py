@@ -20,11 +20,14 @@ IMPORTS = "from kafka_rolling_restart.task import PreStopTask\n"
 
 
 def test_subprocess_failure_is_detected_if_the_caller_ignores_sigchld() -> None:
+    """While SIGCHLD is ignored, a failed subprocess such as `false` appears to exit with code 0.
+
+    Signals.listen() stops ignoring SIGCHLD, so the real exit code, 1, is reported.
+    """
     ignore_sigchld = "import signal, subprocess; signal.signal(signal.SIGCHLD, signal.SIG_IGN)\n"
     install_handlers = "from kafka_rolling_restart import clock, signals\n"
     install_handlers += "signals.Signals(print, clock.Clock()).listen()\n"
 
-    # While SIGCHLD is ignored, `false` appears to exit with code 0.
     for setup_code, expected_exit_code in (("", "0"), (install_handlers, "1")):
         code = f"{ignore_sigchld}{setup_code}print(subprocess.call(['false']))"
         process = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
@@ -55,7 +58,10 @@ def test_async_task_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
 def test_task_under_home_imports_its_sibling_modules(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """shared_pool exists both next to the task and in the working directory, "here"."""
+    """A task in ~/tasks imports shared_pool, which also exists in the working directory.
+
+    The tool searches the task's directory first, so the task must get the copy in ~/tasks.
+    """
     for directory in ("here", "tasks"):
         (tmp_path / directory).mkdir()
         (tmp_path / directory / "shared_pool.py").write_text(f"POOL = {directory!r}\n")

@@ -113,7 +113,11 @@ def test_the_readme_links_to_every_recipe() -> None:
 def test_the_nagios_wrapper_translates_exit_codes(
     exit_code: int, nagios_code: int, first_line: str, tmp_path: Path
 ) -> None:
-    """The documented wrapper runs a fake tool: healthy (0), unhealthy (3) or misused (2)."""
+    """The Nagios wrapper from the docs runs a fake tool that exits with ``exit_code``.
+
+    The tool exits with 0 for a healthy cluster, 3 for an unhealthy one, and 2 for a usage error.
+    Nagios expects 0 for OK, 2 for CRITICAL, and 3 for UNKNOWN.
+    """
     wrapper = manual.recipe_block("KAFKA OK", "monitoring.rst")
     tool = tmp_path / "kafka-rolling-restart"
     tool.write_text(f"#!/bin/sh\necho a reason >&2\nexit {exit_code}\n")

@@ -194,12 +194,16 @@ def test_broken_configuration_is_not_forgotten_if_the_next_check_fails():
 
 
 def test_lockout_stops_at_the_first_broker_and_later_runs_do_not_spread_it():
-    # Every broker rejects clients once it has been restarted.
+    """Every broker locks its clients out once it has been restarted.
+
+    The first run detects the lockout on broker 1, records it and stops. The second run may restart
+    broker 4, because it has --ignore-clients. That option does not clear the record, so the third
+    run is refused.
+    """
     world = make_world(brokers=4, has_clients=True, locked_out=(1, 2, 3, 4))
     assert world.run_cli(*SHORT_RUN, "--watch-clients").exit_code == ExitStatus.ENDED_EARLY
     assert world.stopped_ids == [1]
 
-    # Ignoring the clients lets one run through, but the next run is blocked again.
     assert world.run_cli(*SHORT_RUN, "--broker-ids=4", "--ignore-clients=*").exit_code == 0
     assert world.run_cli(*SHORT_RUN, "--broker-ids=2,3").exit_code == ExitStatus.REFUSED
     assert world.ending.code == "clients-stalled"
@@ -214,7 +218,7 @@ def test_parallel_restarts_keep_min_isr():
 
 
 class JumpHost(paramiko.ServerInterface):
-    """Accepts any key, and records where it is asked to connect, without connecting."""
+    """A fake jump host that accepts any key. It records each destination, but never connects."""
 
     def __init__(self):
         self.key = paramiko.ECDSAKey.generate()

@@ -1,4 +1,7 @@
-"""The simulation and the fakes reject a misspelled attribute, which would inject no fault."""
+"""The simulation and the fakes reject a misspelled attribute.
+
+Otherwise, a test with a typo could pass without injecting its fault.
+"""
 
 import pytest
 

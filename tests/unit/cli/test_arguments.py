@@ -123,9 +123,10 @@ def test_resume_command_changes_directory_for_relative_paths(
 
 
 def test_resume_command_drops_if_newer_for_incomplete_tasks() -> None:
-    """Brokers 2 and 3 still need their tasks, which ``began=None`` expresses.
+    """``began=None`` means that the tasks of brokers 2 and 3 must still run.
 
-    --if-newer would skip them if they have already been restarted.
+    --if-newer would skip a broker that has already been restarted, and its tasks would never run.
+    The resume command must therefore omit that option.
     """
     line = resume_arguments("-t main --if-newer /etc/kafka --if-newer=/opt/kafka", began=None)
     assert line == "-t main --broker-ids 2,3"

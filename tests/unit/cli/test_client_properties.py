@@ -189,6 +189,7 @@ def test_security_protocol_comes_from_the_file(tmp_path: Path, protocol: str) ->
     ],
 )
 def test_invalid_jaas_config_is_rejected_and_not_shown(tmp_path: Path, jaas: str) -> None:
+    """usage_error_for() asserts that the error message does not contain SECRET."""
     error = usage_error_for(tmp_path, *sasl_properties(jaas))
     assert "sasl.jaas.config: " in str(error)
     assert error.code == "command-config-invalid"
@@ -221,6 +222,10 @@ def test_config_provider_references_are_resolved(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "iso-8859-1"])
 def test_a_provider_file_is_read_as_utf_8_if_it_is_valid(tmp_path: Path, encoding: str) -> None:
+    """A config provider reads the password "é" from a second file.
+
+    Like Kafka, the tool decodes that file as UTF-8. If that fails, the tool uses ISO 8859-1.
+    """
     (tmp_path / "secrets").write_text("word=é", encoding=encoding)
     jaas = f'{PLAIN_MODULE} required username="a" password="${{file:{tmp_path}/secrets:word}}";'
     login = read_properties(tmp_path, *PROVIDERS, *sasl_properties(jaas, "PLAIN")).login

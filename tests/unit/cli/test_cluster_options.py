@@ -110,7 +110,11 @@ def test_file_options_parse_like_command_line_options(tmp_path: Path) -> None:
     ],
 )
 def test_command_in_the_file_may_fetch_a_secret(tmp_path: Path, name: str, value: str) -> None:
-    """Literal secrets are rejected in a cluster file, but these values only resemble one."""
+    """The tool rejects a cluster file that contains a literal secret, but accepts these values.
+
+    The first two values read a password from another file when they run. The third value only has
+    "key" in the name of an option.
+    """
     # The file also names a task, because task-args requires one.
     options, _ = merge_with_file(tmp_path, f" {{task: x, {name}: '{value}'}}")
     parsed_value = getattr(options, name.replace("-", "_"))
@@ -346,7 +350,11 @@ def test_option_without_effect_is_rejected(
 
 
 def test_file_option_that_this_run_does_not_need_is_accepted(tmp_path: Path) -> None:
-    """On the command line, the first two options would be rejected for having no effect."""
+    """The file sets task-timeout and controllers-last, but the run has no task or controller.
+
+    The tool rejects options without effect on the command line. It accepts these two in the file,
+    because other runs may need them.
+    """
     write_cluster_file(tmp_path, " {task-timeout: 5m, controllers-last: true, pause: 2m}")
     setup = build_setup(tmp_path)
 
@@ -438,7 +446,11 @@ def test_file_configures_outputs_and_dry_run_writes_only_html(
 def test_other_users_file_in_a_world_writable_directory_is_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The owner of a file can always modify it, so a sticky directory such as /tmp is no safer."""
+    """Another user owns a cluster file in a directory that anyone can write to.
+
+    The file can specify commands to run, so the tool must reject it. A sticky directory such as
+    /tmp (mode 1777) is no safer, because the owner of a file can still modify it.
+    """
     other_uid = 4242
     operator_uid = 4343
     monkeypatch.setattr(os, "getuid", lambda: operator_uid)

@@ -390,7 +390,11 @@ def test_numeric_host_in_brackets_is_rejected() -> None:
 
 
 def test_unambiguous_host_with_digits_is_accepted() -> None:
-    """A leading zero means octal, but 01 and 007 have the same value in decimal."""
+    """The tool rejects a numeric host only if the resolver would read it as another address.
+
+    The resolver reads a number with a leading zero as octal. 01 and 007 have the same value in
+    octal and decimal, so they are accepted.
+    """
     for address in ("10.0.0.10", "127.0.0.01", "127.000.000.007", "5a", "kafka.5", "::1"):
         assert host(address) == usable_host(broker_id=7, host=address) == address
     assert of_bootstrap("127.0.0.01:9092").bootstrap == (("127.0.0.01", 9092),)

@@ -37,7 +37,11 @@ def controller_endpoints(
 
 
 def test_controller_metrics_are_not_read_from_a_brokers_address(tmp_path: Path) -> None:
-    """Controller 8 shares a broker's host, so on the same port the broker would respond instead."""
+    """Controller 7 has its own host, but controller 8 shares the host of a broker.
+
+    On the shared host, the brokers' metrics port returns the broker's metrics. The tool therefore
+    queries controller 8 only if controllers have a different port.
+    """
     # With KRaft, metrics are off by default.
     assert controller_endpoints(tmp_path) == {}
     # Controller 7 has its own host, so it can be queried on the brokers' default port, 8778.

@@ -131,7 +131,8 @@ TASK_MODULES = {
         ("deep:low", ["x"], ["Before"], ["After"]),
         ("one", [], ["Mine"], []),
         ("my_common", [], ["Drain"], []),
-        # The name my_com is a prefix of my_common, the module that Drain is imported from.
+        # my_com imports Drain from my_common. The loader compares module names by prefix, so it
+        # treats Drain as a class that my_com defines.
         ("my_com", [], ["Drain", "Mine"], []),
         ("order", [], ["Silence"], ["Warm", "Silence"]),
     ],
@@ -143,7 +144,12 @@ def test_kafka_utils_tasks_are_loaded_unchanged(
     expected_pre_stop: list[str],
     expected_post_stop: list[str],
 ) -> None:
-    """TASK_MODULES has each module's source. The expected names are those of its task classes."""
+    """Each case loads modules from TASK_MODULES, and lists the task classes that must be found.
+
+    The loader uses the classes that a module defines, but skips their base classes ("heirs"). It
+    ignores imported tasks if the module defines a task of its own ("one"). However, a module
+    written for kafka-utils keeps an imported task if it defines none for that phase ("mixed").
+    """
     (task_directory / "deep").mkdir()
     for name, text in TASK_MODULES.items():
         (task_directory / f"{name}.py").write_text(text)

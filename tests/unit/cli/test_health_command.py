@@ -31,6 +31,7 @@ from tests.support.readers.json_report import HEALTH_VALIDATOR
 
 # By default, --wait-healthy needs 12 healthy checks, 10 s apart.
 HEALTHY_STREAK_S = 110
+# A wait ends within this time if the checks never have to start over.
 MAX_UNDISTURBED_WAIT_S = 125
 CLUSTER_OPTIONS = {
     KRAFT: ("--bootstrap-server", "127.0.0.1:9092"),
@@ -117,7 +118,11 @@ def test_down_broker_is_detected_although_it_is_not_registered(registry: str) ->
 
 
 def test_broker_known_only_from_broker_list_is_reported_missing() -> None:
-    """The cluster's brokers are n1 to n4, so only the fifth address has no broker."""
+    """The tool expects a broker at every address in the cluster file's broker_list.
+
+    The cluster has the brokers n1 to n4. A list that also contains n5 therefore makes the cluster
+    unhealthy.
+    """
     addresses = tuple(f"n{node_id}:9092" for node_id in range(1, 6))
     assert health_report(make_world(), "--health", broker_list=addresses[:4])["healthy"]
     (reason,) = health_report(make_world(), "--health", broker_list=addresses)["reasons"]
@@ -200,6 +205,7 @@ def test_wait_healthy_requires_all_healthy_checks_after_a_broker_returns(registr
 
 @on_kraft_and_zookeeper
 def test_the_wait_gives_up_on_a_broker_that_stays_down_despite_the_grace(registry: str) -> None:
+    """Broker 4 stays down. The ISR grace period of 5 minutes must not make the cluster healthy."""
     world = make_world(registry)
     stop_broker(world, node_id=4)
     wait_options = "--check-count", "1", "--isr-grace", "5m", "--unhealthy-time-limit", "30"
@@ -242,7 +248,11 @@ def test_quiet_prints_only_problems() -> None:
 
 
 def test_lock_holder_query_does_not_create_the_offsets_topic() -> None:
-    """A FindCoordinator request would make Kafka create __consumer_offsets."""
+    """The lock is a consumer group, and this cluster has no __consumer_offsets topic yet.
+
+    Looking up the group with FindCoordinator would make Kafka create that topic. A health check
+    must change nothing, so it skips the request and reports that nobody holds the lock.
+    """
     with FakeKafka(FakeState(brokers=(Broker(1, "127.0.0.1"),))) as node:
         client = KafkaClient(KafkaAccess(), Clock())
         kraft = Kraft([node.address], client, Clock(), timeout=1.0, is_read_only=True)
@@ -275,9 +285,10 @@ def test_options_without_effect_are_refused(
 
 
 def test_the_options_of_a_roll_in_the_cluster_file_are_ignored(tmp_path: Path) -> None:
-    """A roll would write files, prompt or fail with these options.
+    """The cluster file has options that would make a roll write files, prompt or fail.
 
-    Only isr-grace has an effect, and only with --wait-healthy.
+    The health commands must ignore those options. The file also sets isr-grace to 60 s, which
+    --wait-healthy uses and --health ignores.
     """
     options = {name: str(tmp_path / f"{name}.prom") for name in ("report", "metrics-file")}
     options |= {"notify": "false", "task": "missing", "until": "2001-01-01T00:00:00Z"}
@@ -394,9 +405,13 @@ def test_an_accepted_partition_must_keep_min_isr(mode, partition, reasons):
 def test_missing_broker_still_counts_as_down_if_its_topic_is_accepted(
     options, reasons, is_called_safe
 ):
-    """Without broker 9, the partition is at its min ISR of 2, so it needs brokers 1 and 2.
+    """A partition has replicas on brokers 1, 2 and 9, but broker 9 is down.
 
-    --allow-downtime permits the stop, but the outcome must not describe that stop as safe.
+    --accept-out-of-sync tolerates the missing replica, but the partition still needs its min ISR of
+    2. The tool therefore refuses to stop broker 1. Broker 3 has no replica of the partition, so it
+    may be stopped.
+
+    --allow-downtime permits the stop of broker 1, but the outcome must not call that stop safe.
     """
     partition = BackgroundPartition("orders", assigned=(1, 2, 9))  # broker 9 is not in the cluster
     world = world_with_partitions(lambda _elapsed_s: [partition], registry=ZOOKEEPER)
@@ -428,9 +443,13 @@ def test_offline_replicas_are_named_and_their_broker_can_be_stopped(broker_id, i
     ("grace", "max_wait_s"), [("60s", MAX_UNDISTURBED_WAIT_S), ("0", MAX_UNDISTURBED_WAIT_S + 120)]
 )
 def test_wait_outlasts_a_brief_isr_shrink_before_the_stop(grace, max_wait_s):
-    """The ISR shrinks during the last check. Without a grace period, the checks start over."""
+    """Broker 3 leaves the ISR from 108 s to 118 s, so stopping broker 1 is briefly unsafe.
 
-    # The 12 default checks are 10 s apart, so the last is at 110 s. Starting over adds 120 s.
+    The tool needs 12 healthy checks, 10 s apart, and makes the last one at 110 s. With a grace
+    period, the tool then waits only for broker 3 to rejoin. Without a grace period, the tool may
+    repeat all 12 checks, which takes up to 120 s more.
+    """
+
     def partitions_at(elapsed_s):
         out_of_sync = (3,) if 108 < elapsed_s < 118 else ()
         return [BackgroundPartition("orders", assigned=(1, 2, 3), out_of_sync=out_of_sync)]
@@ -455,6 +474,10 @@ def test_a_single_gc_pause_does_not_restart_the_wait():
 
 @pytest.mark.parametrize("ids", ["1,2", "5,6"], ids=["shared partition", "two of three voters"])
 def test_the_wait_does_not_retry_a_stop_that_can_never_be_safe(ids):
+    """Brokers 1 and 2 have the only replicas of a partition. Nodes 5 and 6 are two of three voters.
+
+    Waiting cannot make it safe to stop either pair together.
+    """
     world = make_world()
     assert (
         health_report(world, "--wait-healthy", "--broker-ids", ids)["status"] == ExitStatus.REFUSED
@@ -464,7 +487,11 @@ def test_the_wait_does_not_retry_a_stop_that_can_never_be_safe(ids):
 
 
 def test_the_wait_for_a_safe_stop_ends_at_the_limit():
-    """Broker 3 never rejoins the ISR, so stopping broker 1 would always violate min ISR."""
+    """Broker 3 never rejoins the ISR, so stopping broker 1 would always violate min ISR.
+
+    The health checks pass because of --accept-out-of-sync. The tool then waits for the stop to
+    become safe, and gives up after --unhealthy-time-limit.
+    """
     world = world_with_partitions(
         lambda _elapsed_s: [BackgroundPartition("orders", assigned=(1, 2, 3), out_of_sync=(3,))]
     )

@@ -97,6 +97,7 @@ def test_error_about_a_credential_does_not_quote_it(command_line, capsys):
     ],
 )
 def test_stray_word_after_a_command_or_credential_is_not_quoted(command_line, capsys):
+    """The unexpected argument may be a password, so the error message must not repeat it."""
     assert exit_code_of([*CLUSTER_OPTIONS, *command_line.split()]) == 2
     assert "hunter2" not in capsys.readouterr().err
 

@@ -199,7 +199,11 @@ def test_metrics_credentials_are_sent_through_the_ssh_tunnel(tmp_path: Path) -> 
 
 
 def test_metrics_credentials_need_a_tunnel_if_ssh_host_is_unrelated(tmp_path: Path) -> None:
-    """A login to broker-{id} does not verify the advertised host, which gets the password."""
+    """The tool sends a metrics password only to a host whose identity SSH has verified.
+
+    Here SSH connects to broker-{id}, but the password would go to the broker's advertised host. The
+    two may be different machines, so the tool requires an SSH tunnel for the metrics.
+    """
     options = "--ssh-host=broker-{id} --jolokia-user=me"
     with pytest.raises(UsageError, match="add --metrics-over-ssh, or use {host} in"):
         read_metrics(FakeSshHost(), tmp_path, options)

@@ -125,7 +125,10 @@ def test_task_that_changes_directory_does_not_affect_relative_paths(
 
 
 def test_resume_command_has_the_remaining_canary_count() -> None:
-    """One broker has been restarted, so 2 of 3 canaries remain. A count of 0 stays 0."""
+    """The resume command subtracts the brokers that were already restarted from --canary.
+
+    This run restarts one broker, so --canary 3 becomes 2. The count never drops below 0.
+    """
     world = SingleRestartWorld()
     assert world.run().exit_code == 0  # restarts one broker, which counts as a canary
 
@@ -153,7 +156,10 @@ def test_time_spent_waiting_for_the_operator_is_not_in_the_estimate() -> None:
 
 
 def test_lock_holder_is_reported_even_if_a_node_is_down() -> None:
-    """The other run is restarting a controller, so that controller does not respond."""
+    """Another run holds the lock and has stopped a controller.
+
+    The tool must report who holds the lock, instead of failing on the unreachable controller.
+    """
     world = CliWorld(Schedule(brokers=(BrokerBehaviour(),) * 3))
     registry: Any = world.registry
     registry.other_run = "ann on ops1, pid 7"
@@ -217,6 +223,11 @@ def test_finalise_advice_includes_the_command_config() -> None:
 
 
 def test_finalise_advice_lists_fenced_brokers_to_upgrade_first() -> None:
+    """The running broker has been upgraded, but brokers 4 and 5 are fenced.
+
+    The tool does not know their versions. It therefore tells the operator to upgrade them before
+    raising metadata.version, which finalises the upgrade.
+    """
     world = make_upgraded_world(upgraded_ids=[1])
     assert world.run().exit_code == 0
     world.registry.state = lambda: ClusterState(asked_at=0, answered_at=0, fenced=frozenset({5, 4}))
@@ -239,6 +250,11 @@ def test_finalise_advice_is_given_if_the_cluster_state_is_unreadable() -> None:
 
 
 def test_finalise_advice_lists_controllers_of_unknown_version() -> None:
+    """Only nodes 1 and 2 report that they support the new metadata.version.
+
+    An older controller would no longer start once the upgrade is finalised. The tool therefore
+    tells the operator to check the controllers that reported no version.
+    """
     world = make_upgraded_world(upgraded_ids=[1, 2])  # The controllers are nodes 2, 3 and 4.
     assert world.run().exit_code == 0
     assert "Before that, check that controller 3, 4 has also been upgraded" in world.output
