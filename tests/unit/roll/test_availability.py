@@ -74,10 +74,11 @@ class WorldWithPlacement(SingleRestartWorld):
 
 
 def test_plan_warns_of_topics_that_no_order_of_restarts_keeps_available() -> None:
-    """Only broker 1 is restarted.
+    """Only broker 1 is restarted, and the plan warns about two of the three topics.
 
-    It has the only replica of a partition of "alone", and "strict" needs all its replicas for min
-    ISR. The topic "elsewhere" has no replica on broker 1.
+    The topic "alone" has a partition whose only replica is on broker 1. The topic "strict" needs
+    all its replicas to reach min ISR. The topic "elsewhere" has no replica on broker 1, so it gets
+    no warning.
     """
     world = WorldWithPlacement(TOPICS_WITHOUT_REDUNDANCY)
 
@@ -124,7 +125,12 @@ def test_plan_with_unavailable_topics_is_refused_if_availability_is_required() -
 def test_replica_is_treated_as_needed_if_it_will_be_in_sync_by_the_stop(
     replicas, expected_codes
 ) -> None:
-    """The replica in question is on broker 1, the only broker in the plan."""
+    """Only broker 1 is in the plan, and the topic needs two replicas in sync.
+
+    The plan is refused if the partition will depend on broker 1 to reach that minimum. A lagging
+    replica is expected to catch up before the stop. That does not apply if a reassignment is
+    removing the replica.
+    """
     topic = Topic("t", (replicas,), min_in_sync=2)
     world = WorldWithPlacement(Placement((topic,)))
     assert world.plan_refusal_codes(is_required=True) == expected_codes
@@ -271,7 +277,11 @@ def test_raised_min_isr_blocks_the_stop_if_availability_is_required(
 def test_accepted_replicas_on_a_fenced_broker_still_block_an_unsafe_stop(
     allows_downtime, expected_stops
 ):
-    """Broker 9 is fenced, so stopping broker 1 would leave one replica in sync instead of two."""
+    """The operator accepts that "clicks" is out of sync. Its replica on broker 9 is fenced.
+
+    Stopping broker 1 would leave one replica in sync, but min ISR is 2. The run sends that stop
+    only with --allow-downtime.
+    """
     under_replicated = Partition("clicks", number=0, replicas=(1, 2, 9), isr=(1, 2), leader=1)
     state = ClusterState(
         asked_at=0,
@@ -299,7 +309,11 @@ def test_accepted_replicas_on_a_fenced_broker_still_block_an_unsafe_stop(
 def test_accepted_out_of_sync_replica_does_not_block_a_stop(
     accepted_topics, expected_stops
 ) -> None:
-    """The replica on broker 9 is out of sync, but that broker is not fenced."""
+    """The topic "clicks" has an out-of-sync replica on broker 9, which is not in the cluster.
+
+    Broker 9 is not listed as fenced, so it is treated as removed. The run stops broker 1 only if
+    the operator has accepted the topic with --accept-out-of-sync.
+    """
     under_replicated = Partition("clicks", number=0, replicas=(1, 2, 9), isr=(1, 2), leader=1)
     state = ClusterState(
         asked_at=0, answered_at=0, sources=(1,), partitions=1, under_replicated=(under_replicated,)

@@ -149,10 +149,12 @@ def test_batching_is_refused_if_the_replica_placement_is_unknown() -> None:
 
 
 def test_plan_shows_the_batches_and_the_time_saved() -> None:
-    """The racks are brokers 1 and 4, 2 and 5, and 3 and 6.
+    """Brokers 1 and 4 share a rack, as do brokers 2 and 5, and brokers 3 and 6.
 
-    The single-rack topic is only on 1 and 4, so that pair is split. Health checks take 110 s before
-    each batch and after the last.
+    The single-rack topic has replicas only on brokers 1 and 4, so those two cannot stop together.
+
+    Health checks take 110 s before each batch and after the last. Four batches need 5 * 110 s (9
+    min 10 s), and six batches need 7 * 110 s (12 min 50 s).
     """
 
     def plan_lines(rule: AvailabilityRule, plan: list[Broker]) -> list[str]:

@@ -68,9 +68,11 @@ class GateOrderRecorder(SingleRestartWorld):
 
 
 class FaultyLock(RecordingLock):
-    """A lock whose checks get no response ("silent"), take 4 s ("slow"), or find it "lost".
+    """A lock whose checks can have faults.
 
-    With "busy" and "old", the lock blocks after its response, for 3 s and 4 s respectively.
+    A "silent" check gets no response. A "slow" check takes 4 s. A "lost" check finds that the lock
+    was lost. After a "busy" check, the lock blocks for 3 s. After an "old" check, it blocks for
+    4 s.
     """
 
     def __init__(self, world: GateOrderRecorder, faults: Mapping[int, str]) -> None:
@@ -150,7 +152,11 @@ CHECK_ORDERS: dict[str, tuple[dict[str, Any], str]] = {
 @pytest.mark.usefixtures("instant_zookeeper")
 @pytest.mark.parametrize(("options", "expected_order"), CHECK_ORDERS.values(), ids=CHECK_ORDERS)
 def test_stale_gate_checks_are_repeated(options: dict[str, Any], expected_order: str) -> None:
-    """Each letter of the order is one check: cluster health (c), broker (b) or lock (l)."""
+    """The run repeats a check if its result becomes stale before the stop is sent.
+
+    ``expected_order`` has one letter for each check: "c" for the cluster's health, "b" for the
+    broker, and "l" for the lock. The spaces have no meaning.
+    """
     world = GateOrderRecorder(**options)
     # With a single broker there are no others to wait for, so the controller is not looked up.
     world.registry.controller = MUST_NOT_RUN
@@ -179,9 +185,10 @@ def test_lock_that_another_run_has_taken_is_not_waited_for() -> None:
 
 
 def test_after_a_lost_lock_only_planned_hosts_are_queried_and_then_disconnected() -> None:
-    """Broker 3 is outside the plan and refuses SSH, so querying its host would fail the run.
+    """The run loses its lock, takes the lock again, and then queries the hosts in the plan.
 
-    The first pre-stop task runs for broker 1, when the connection to broker 2 must be closed again.
+    Broker 3 is outside the plan and refuses SSH, so a query of its host would fail the run. Broker
+    2 is in the plan. Its connection must be closed by the time that broker 1's pre-stop task runs.
     """
     faults = (
         Fault(FaultKind.LOCK_SESSION_EXPIRES, delay_s=4.0),
@@ -203,7 +210,11 @@ def test_after_a_lost_lock_only_planned_hosts_are_queried_and_then_disconnected(
 
 
 def test_broker_with_an_unknown_original_jvm_is_not_treated_as_restarted() -> None:
-    """If the run concluded that another user had restarted the broker, it would skip the stop."""
+    """The run has no record of the JVM that the broker had at first.
+
+    The run skips a broker whose JVM has changed, because another user has already restarted it. A
+    missing record does not prove such a change, so the run still stops the broker.
+    """
     world = SingleRestartWorld()
 
     def forget_original_jvms() -> None:
@@ -285,7 +296,11 @@ def test_stop_is_sent_at_most_8_s_after_the_lock_check() -> None:
 
 
 def test_no_stop_is_sent_if_the_window_ends_while_the_report_is_written() -> None:
-    """The health checks take 5 s, so the 3 s write ends after the 7 s window."""
+    """The maintenance window lasts 7 s.
+
+    The health checks take 5 s, and the run then writes its report for 3 s. After those 8 s the
+    window is over, so the run does not send the stop.
+    """
     world = SingleRestartWorld(
         HEALTHY_BROKER,
         Fault(FaultKind.REPORT_WRITE_BLOCKS, duration_s=3.0),
@@ -300,9 +315,10 @@ def test_no_stop_is_sent_if_the_window_ends_while_the_report_is_written() -> Non
 
 @pytest.mark.parametrize("refused_stops", [0, 2])
 def test_signal_that_prevents_a_stop_sets_the_exit_code(refused_stops: int) -> None:
-    """SIGTERM arrives just before the first or the last of three attempts to send the stop.
+    """SSH refuses the first ``refused_stops`` attempts to send the stop command.
 
-    Only the earlier attempts, whose SSH connection fails, announce a retry.
+    The run announces a retry after each of them. SIGTERM arrives just before the next attempt, so
+    the run sends no stop and exits with the signal's code.
     """
     world = SingleRestartWorld()
     world.machine.refused_stops = refused_stops

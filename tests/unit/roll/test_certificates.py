@@ -51,10 +51,11 @@ class TlsWorld(World):
 def test_certificates_installed_by_tasks_are_checked_after_the_first_batch(
     tmp_path, days_from_now, is_valid
 ):
-    """Four brokers are restarted in pairs.
+    """Four brokers are restarted in pairs. Their certificate is valid for the next 100 days.
 
-    After a restart, the host's date is ``days_from_now`` ahead. An invalid certificate aborts the
-    run after one pair, and leaves all four to be resumed.
+    After a restart, the host's date is shifted by ``days_from_now``. If the certificate is invalid
+    on that date, the run aborts after the first pair. That pair needs another restart, so all four
+    brokers remain to be restarted.
     """
     chain = chain_of(CertificateAuthority(tmp_path, days=900).issue("broker", days=100))
     now = time.time()

@@ -93,7 +93,11 @@ def test_edit_is_not_reported_as_unplanned_if_the_plan_could_not_compare():
 
 
 def test_failed_read_after_the_restart_is_retried():
-    """Only the retry can find that the retention line is gone, which causes exit code 5."""
+    """The upgrade removes the retention line from a file that the run cannot read.
+
+    After the restart, two requests for the broker's settings time out. The next request reveals the
+    lost line, so the run stops the broker again.
+    """
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, plan_size=1)
     world.can_read_file = False
     world.fail_settings_requests({2, 3})  # Request 1 is sent by the preflight.
@@ -167,7 +171,11 @@ def test_kafka_sample_file_is_refused_even_if_no_line_was_removed():
 
 
 def test_replaced_file_is_reported_with_its_other_harmful_changes():
-    """The three extra settings are missing from the file, but losing "a.b" is harmless."""
+    """The file resets the retention and lacks three settings, so it is treated as replaced.
+
+    The error counts all three missing lines, but names only the two harmful ones. Losing "a.b" is
+    harmless.
+    """
     extra_settings = {"min.insync.replicas": "2", "authorizer.class.name": "Authorizer", "a.b": "c"}
     world = FileWorld(
         running=OPERATOR_FILE | extra_settings, in_file=OPERATOR_FILE | DEFAULT_RETENTION
@@ -202,7 +210,11 @@ def test_file_that_may_be_the_old_one_is_not_reported_as_unchanged():
 
 
 def test_default_in_a_file_that_lost_other_lines_is_refused():
-    """The missing num.io.threads suggests that the file was replaced instead of edited."""
+    """The file lowers the retention to Kafka's default, and no longer sets num.io.threads.
+
+    Together, these changes suggest that the file was replaced by accident. The shorter retention
+    would delete data, so the run is refused.
+    """
     with pytest.raises(Refused):
         FileWorld(
             running=LONG_RETENTION | {"num.io.threads": "3"}, in_file=DEFAULT_RETENTION
@@ -220,7 +232,11 @@ def test_retention_edit_after_the_preflight_is_not_blamed_on_the_upgrade():
 
 
 def test_check_on_the_host_gets_a_second_attempt_before_the_stop():
-    """Only the second attempt can find that the retention line is gone, and prevent the stop."""
+    """The file loses its retention line after the preflight.
+
+    Before the stop, the first attempt to read the file fails. The second attempt reveals the lost
+    line, so the run stops no broker.
+    """
     world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION, plan_size=1)
     # The first read fails, and later reads find an empty file.
     files = iter([None, {}])
@@ -231,7 +247,11 @@ def test_check_on_the_host_gets_a_second_attempt_before_the_stop():
 
 
 def test_setting_is_not_reported_as_dropped_if_the_version_stays():
-    """The installed Kafka does not know the setting, but no upgrade can have removed it."""
+    """The broker runs with a setting that the installed Kafka does not know.
+
+    After an upgrade, that would mean that the new Kafka has dropped the setting. Here the version
+    stays the same, so the plan lists no change.
+    """
     name = "leader.replication.throttled.rate"
     world = FileWorld(running={name: "5"}, in_file={})
     for host, readiness in zip(world.hosts, world.preflight_results, strict=True):
@@ -339,6 +359,7 @@ def test_failed_settings_request_is_reported_as_not_compared():
 def test_installed_kafka_is_shown_if_it_is_not_the_running_one(
     process_fields, expected_old_versions
 ):
+    """The installed Kafka is 4.1.0-ccs, which is treated as the same version as 4.1.0."""
     world = FileWorld(running={}, in_file={})
     for host, readiness in zip(world.hosts, world.preflight_results, strict=True):
         result = replace(
@@ -354,7 +375,11 @@ def test_installed_kafka_is_shown_if_it_is_not_the_running_one(
 
 @pytest.mark.parametrize("change_after_stop", ["new topic", "unreadable topics"])
 def test_line_that_was_harmless_before_the_stop_stays_accepted(change_after_stop):
-    """Before the stop, the only topic has its own retention, so losing the line is harmless."""
+    """The file has lost its retention line, but the only topic has its own retention.
+
+    The run therefore accepts the file before the stop. It keeps that decision if a new topic
+    appears afterwards, or if the topics become unreadable.
+    """
     world = FileWorld(running=LONG_RETENTION, in_file={}, post_stop=UPGRADE)
 
     def topic_settings(_names):

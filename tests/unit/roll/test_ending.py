@@ -101,9 +101,10 @@ def test_signal_ends_a_run_at_once_if_its_brokers_are_up() -> None:
 
 
 def test_final_check_takes_3_s_after_a_second_signal_if_the_registry_hangs() -> None:
-    """Broker 2 is still starting when both signals arrive.
+    """Broker 2 is still starting when two signals arrive, and broker 1 has crashed.
 
-    Broker 1 has crashed, and the registry stops responding just after the second signal.
+    The second signal ends the run, which checks the nodes one last time. The registry has stopped
+    responding, so the run gives up on that check after 3 s.
     """
     faults = (
         Fault(FaultKind.CRASHES, after_stop=2),
@@ -123,10 +124,11 @@ def test_final_check_takes_3_s_after_a_second_signal_if_the_registry_hangs() -> 
 def test_late_broker_does_not_hide_that_a_foreign_kafka_was_stopped(
     culprit_id: int, late_id: int
 ) -> None:
-    """Both brokers restart together.
+    """Two brokers restart together, and each has a different problem.
 
-    The culprit's stop command also stops a node of another cluster. The late broker misses the 60 s
-    limit, but is back before the culprit is.
+    The stop command of broker ``culprit_id`` also stops a node of another cluster. Broker
+    ``late_id`` misses the 60 s limit, but comes back before the other broker does. The last error
+    must still report the node of the other cluster.
     """
     also_stops_foreign_node = BrokerBehaviour(
         exits_after_s=50.0,

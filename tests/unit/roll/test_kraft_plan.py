@@ -93,7 +93,10 @@ COMBINED_MODE = replace(THREE_BROKERS, brokers=(HEALTHY_BROKER,) * 4, combined=T
 def test_plan_shows_node_roles_and_the_order_of_the_selected_nodes(
     schedule, option, expected_stopped_ids, expected_rows
 ) -> None:
-    """The voters are controllers 4 to 6, or brokers 1 to 3 in combined mode. The first leads."""
+    """With THREE_BROKERS, the voters are controllers 4 to 6, and controller 4 leads the quorum.
+
+    With COMBINED_MODE, the voters are brokers 1 to 3, and broker 1 leads the quorum.
+    """
     world = CliWorld(schedule)
 
     assert world.run_cli(option).exit_code == 0

@@ -175,7 +175,8 @@ def test_election_is_retried_for_at_most_30_s(responses, expected_result, expect
 def test_broker_that_keeps_losing_its_leadership_ends_the_run() -> None:
     """A health check fails after each election, and the broker has lost its leadership again.
 
-    The run aborts after the first election and three repeats, although nine are prepared.
+    The run repeats the first election at most three times, and then aborts. The fake has responses
+    for nine elections, so it does not limit the count.
     """
     world = SingleRestartWorld()
     # Each election takes two requests: one moves the partition, and one confirms the result.

@@ -82,7 +82,7 @@ def test_full_streak_follows_each_election_without_slowing_the_roll() -> None:
     next_step_times = [*(stop.at for stop in world.stops[1:]), result.at]
     for elected_at, next_step_at in zip(world.registry.elected_at, next_step_times, strict=True):
         assert next_step_at - elected_at >= STREAK_S
-    # The only extra time is that of the three elections themselves.
+    # Each of the three elections may add up to 5 s to the roll.
     assert result.at - baseline_result.at < 3 * 5.0
 
 
@@ -120,7 +120,10 @@ def test_broker_that_loses_its_leadership_during_the_streak_is_elected_again() -
 
 
 def test_election_that_has_failed_is_not_repeated_for_each_streak() -> None:
-    """The metadata outage interrupts the healthy checks, so a second streak begins."""
+    """The election fails, and a metadata outage then interrupts the streak of healthy checks.
+
+    A second streak begins. The run does not repeat the election, so it warns only once.
+    """
     world = make_world(
         faults=(Fault(FaultKind.METADATA_UNREADABLE, after_stop=1, delay_s=90.0, duration_s=15.0),)
     )

@@ -93,6 +93,11 @@ def with_package_autostart(world):
     ids=["command", "failed command", "task", "Ctrl-C"],
 )
 def test_broker_is_left_stopped_if_an_upgrade_loses_a_line(new_file, schedule):
+    """After the stop, the properties file of broker 1 loses log.retention.hours=720.
+
+    The broker would delete data if it started with that file. The run leaves the broker stopped,
+    even if the upgrade fails or the operator presses Ctrl-C.
+    """
     assert_left_stopped(world_with_replaced_file(new_file, **schedule))
 
 
@@ -125,6 +130,10 @@ def test_recovery_steps_do_not_quote_the_command_in_an_error():
 
 
 def test_check_before_the_start_is_repeated_if_it_gets_no_response():
+    """The upgrade removes the retention line, and the next check of the file gets no response.
+
+    The run repeats the check, finds that the line is missing, and leaves broker 1 stopped.
+    """
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     machine = world.machines[0]
     real_run = machine.run
@@ -143,7 +152,11 @@ def test_check_before_the_start_is_repeated_if_it_gets_no_response():
 
 
 def test_report_of_an_earlier_run_does_not_advise_a_start_that_loses_data(tmp_path):
-    """A new run that takes over the report file warns about the data loss that it records."""
+    """A run leaves broker 1 stopped because the broker has lost its retention line.
+
+    The next run finds the first run's report file. Its warning about that report must mention the
+    data loss, so that the operator does not simply start the broker.
+    """
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
 
     world.run()
@@ -161,9 +174,10 @@ def test_report_of_an_earlier_run_does_not_advise_a_start_that_loses_data(tmp_pa
 
 
 def test_internal_error_in_the_same_batch_does_not_start_a_broker_that_was_left_stopped():
-    """Brokers 1 and 3 form a batch, and the error hits broker 3.
+    """Brokers 1 and 3 form a batch. Broker 1 loses its retention line and is left stopped.
 
-    A start would give broker 1 a second JVM.
+    The restart of broker 3 then hits an internal error. After such an error, the run normally
+    starts the stopped brokers. It must not start broker 1, so that broker never gets a second JVM.
     """
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION,
@@ -178,7 +192,11 @@ def test_internal_error_in_the_same_batch_does_not_start_a_broker_that_was_left_
 
 
 def test_broker_that_a_package_has_started_is_stopped():
-    """The broker has run with the bad file, so the steps move data out of its log.dirs, /data/1."""
+    """The upgrade removes the retention line and starts broker 1, so the run stops it again.
+
+    The broker may already have deleted data. The recovery steps therefore tell the operator to move
+    the affected partitions out of its log directory, /data/1.
+    """
     world = with_package_autostart(world_with_replaced_file(FILE_WITHOUT_RETENTION))
     assert "out of /data/1 on n1" in run_until_left_stopped(world, expected_stops=2)
     assert world.starts == []
@@ -196,6 +214,11 @@ def test_broker_that_a_package_has_started_is_stopped():
     ids=["command", "generated file", "failed command", "signal", "signal during the second stop"],
 )
 def test_broker_that_has_started_without_a_line_is_stopped(schedule):
+    """Broker 1 starts with a properties file that has lost log.retention.hours=720.
+
+    The run stops the broker again before Kafka begins to delete data. The recovery steps name the
+    broker's log directory, /data/1.
+    """
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, **schedule)
     # The file is checked after post-stop tasks. Hide it from that check, so that the broker starts.
     world.can_read_file = not world.tasks.post_stop
@@ -241,7 +264,11 @@ def test_broker_that_is_still_starting_at_the_limit_is_stopped():
 
 
 def test_unit_that_would_restart_a_failed_process_is_stopped():
-    """No process is running, but a second stop command must cancel systemd's pending restart."""
+    """The upgrade removes the retention line and starts broker 1, which crashes at once.
+
+    No process is running, but systemd would restart the broker. The run sends a second stop command
+    to cancel that restart.
+    """
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION,
         brokers=(BrokerBehaviour(restarts_on_crash=True), HEALTHY_BROKER, HEALTHY_BROKER),
@@ -260,7 +287,11 @@ def test_unit_that_would_restart_a_failed_process_is_stopped():
 
 
 def test_recovery_steps_keep_the_old_log_directory_if_log_dirs_was_also_lost():
-    """The sample file changes log.dirs from /data/1 to /tmp/kafka-logs, so /data/1 is intact."""
+    """Broker 1 starts with Kafka's sample file, which sets log.dirs to /tmp/kafka-logs.
+
+    The new process never uses the old directory, /data/1, so the data there is intact. The recovery
+    steps move data only out of /tmp/kafka-logs.
+    """
     world = world_with_replaced_file(KAFKA_SAMPLE_FILE, post_stop=None)
 
     steps = run_until_left_stopped(world, expected_stops=2)
@@ -312,7 +343,11 @@ def test_guard_does_not_start_the_broker_if_the_tool_is_killed_during_the_second
 
 
 def test_guard_is_dismissed_after_an_ssh_cut_during_the_upgrade():
-    """Unless it is dismissed, a guard that has lost its connection starts the broker."""
+    """The upgrade removes the retention line, and then the SSH connections are cut.
+
+    A guard that loses its connection normally starts the broker. This broker would delete data, so
+    the run must dismiss the guard.
+    """
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     finish_task = world.on_task_finished
 
@@ -445,7 +480,11 @@ def test_stop_is_retried_while_the_host_is_unreachable():
 
 
 def test_report_has_no_command_that_starts_the_broker():
-    """The start command is commented out, so that a script cannot run it by accident."""
+    """Broker 1 is left stopped because it would delete data without its retention line.
+
+    The report shows the start command as a shell comment, so that a script cannot run it by
+    accident.
+    """
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
     outcomes = []
     world.report.end = outcomes.append
@@ -465,6 +504,11 @@ def seconds_as_member(world):
 
 @pytest.mark.parametrize("start_duration_s", [100, None], ids=["slow", "never exits"])
 def test_broker_is_stopped_while_its_start_command_still_runs(start_duration_s):
+    """Broker 1 starts without its retention line, so it would soon delete data.
+
+    The run does not wait for the start command to exit. It stops the broker less than 5 s after the
+    broker joins the cluster.
+    """
     slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=start_duration_s),))
     world = world_with_replaced_file(
         FILE_WITHOUT_RETENTION,
@@ -503,6 +547,11 @@ def test_broker_is_stopped_although_its_metrics_do_not_come_back():
 
 
 def test_each_new_process_gets_one_request_for_its_settings():
+    """Each request is recorded as (broker id, JVM number).
+
+    JVM 1 is the original process, and JVM 2 is the new one. The run does not repeat its request
+    during the 40 s that the start command takes.
+    """
     slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=40),))
     world = world_with_replaced_file(OPERATOR_FILE, brokers=(slow_start,) * 3)
     requests = []
@@ -551,9 +600,10 @@ def lose_retention_line_only_on_broker_1(world):
 
 @pytest.mark.parametrize("joins_after_s", [2, 500], ids=["joins", "still starting"])
 def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(joins_after_s):
-    """Broker 1 is left stopped.
+    """Broker 1 loses its retention line and is left stopped.
 
-    Another process starts it while broker 3, in the same batch, is still recovering its logs.
+    Another process starts broker 1 while broker 3, in the same batch, is still recovering its logs.
+    Broker 1 would delete data, so the run stops it again.
     """
     behaviours = (
         BrokerBehaviour(registers_after_s=joins_after_s),
@@ -580,8 +630,11 @@ def test_broker_that_is_started_while_its_batch_is_still_working_is_stopped(join
 
 
 def test_broker_that_a_task_starts_twice_is_stopped_twice():
-    """The task starts the broker with a bad file after 60 s, and again when it ends. The run stops
-    the broker each time, which makes three stops with the planned one."""
+    """The properties file loses its retention line, so broker 1 must stay stopped.
+
+    The broker is started 60 s into the run, and again when the task ends. The run stops it both
+    times. Together with the planned stop, that makes three stops.
+    """
     world = with_package_autostart(
         world_with_replaced_file(
             FILE_WITHOUT_RETENTION, post_stop=TaskBehaviour(duration_s=200, on_host=True)
@@ -594,8 +647,8 @@ def test_broker_that_a_task_starts_twice_is_stopped_twice():
 def test_broker_gets_another_stop_if_its_host_cannot_tell_whether_it_runs():
     """The upgrade removes the retention line and starts the broker.
 
-    Once the run has detected the lost line, the search for the process is inconclusive. The broker
-    may be running, so it gets a second stop.
+    The run detects the lost line, but the host cannot tell whether the broker is running. A running
+    broker would delete data, so the run sends a second stop command.
     """
     world = with_package_autostart(world_with_replaced_file(FILE_WITHOUT_RETENTION))
     host = world.hosts[0]
@@ -636,6 +689,11 @@ def test_loss_is_recorded_although_the_session_of_the_lock_expired_during_the_ta
 
 
 def test_recovery_steps_list_exactly_the_topics_at_risk():
+    """Broker 1 starts without its retention line, so the run stops it again.
+
+    The 40 topics without their own retention are at risk. The compacted topic is not at risk,
+    because retention does not apply to it.
+    """
     world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None)
     at_risk = [f"orders-region-{number:02}" for number in range(40)]
     topics = {name: {} for name in at_risk} | {"__consumer_offsets": {"cleanup.policy": "compact"}}
@@ -664,8 +722,11 @@ def test_secret_in_a_step_is_masked_in_the_report():
 
 @pytest.mark.parametrize("exits_after_s", [21, 50])
 def test_broker_that_our_slow_start_command_starts_again_is_stopped_again(exits_after_s):
-    """The planned stop is followed by two more: one after the package starts the broker, and one
-    after the run's own start command takes effect."""
+    """The upgrade removes the retention line from a file that the run cannot read.
+
+    The first stop is the planned one. The package then starts the broker, which causes the second
+    stop. The run's own start command takes effect after 20 s, which causes the third stop.
+    """
     slow_start = BrokerBehaviour(
         start_attempts=(CommandBehaviour(effect_after_s=20, exits_after_s=exits_after_s),)
     )
@@ -702,7 +763,11 @@ def test_failed_second_stop_is_not_waited_for_twice():
 
 
 def test_confirmed_stop_is_still_reported_if_the_host_later_becomes_unreachable():
-    """Broker 3 keeps the batch running until the host of broker 1 has become unreachable."""
+    """Broker 1 loses its retention line and is left stopped. Later, its host refuses SSH.
+
+    Broker 3 is in the same batch, and its slow log recovery keeps the run going until then. The run
+    has already confirmed the stop of broker 1, so it still reports that broker as left stopped.
+    """
     behaviours = (
         HEALTHY_BROKER,
         HEALTHY_BROKER,

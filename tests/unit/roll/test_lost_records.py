@@ -47,7 +47,10 @@ def assert_first_broker_is_left_stopped(world):
 
 @pytest.mark.parametrize("offset", [0, 499])
 def test_broker_whose_offsets_fell_back_is_left_stopped(offset):
-    """Broker 1 keeps topic-0 in /data/1. A drop below half of the old offset, 1000, is a loss."""
+    """Broker 1 stores partition topic-0 in /data/1. The offset is 1000 before the restart.
+
+    The run treats a new offset below half of the old one as data loss, and stops the broker again.
+    """
     ending = assert_first_broker_is_left_stopped(
         single_replica_cluster(offset_after_restart=offset)
     )
@@ -65,10 +68,11 @@ def test_broker_whose_offsets_fell_back_is_left_stopped(offset):
 
 
 def test_steps_for_several_log_directories_cover_duplicate_partitions():
-    """A broker with two log directories comes back empty, and either directory could be new.
+    """A broker with two log directories comes back without its data.
 
-    Kafka may have created the lost partitions again in the other directory. The steps warn that it
-    does not start with two copies of a partition.
+    The run cannot tell which directory was lost. Kafka may have created the lost partitions again
+    in the other directory. The recovery steps warn that Kafka does not start with two copies of a
+    partition.
     """
     world = single_replica_cluster(offset_after_restart=0, file={"log.dirs": "/a,/b"})
     steps = "\n".join(assert_first_broker_is_left_stopped(world).steps)
@@ -79,7 +83,11 @@ def test_steps_for_several_log_directories_cover_duplicate_partitions():
 
 @pytest.mark.parametrize("offset", [500, 990, 1000, 5000])
 def test_broker_that_kept_its_data_or_lost_only_its_last_records_continues(offset):
-    """The old offset is 1000, and only a drop below half of it is treated as a loss."""
+    """The partition's offset is 1000 before the restart.
+
+    The run reports data loss only if the new offset is below half of that, so 500 is still
+    accepted.
+    """
     world = single_replica_cluster(offset_after_restart=offset)
 
     exit_code, output = world.run_quietly()
@@ -90,9 +98,10 @@ def test_broker_that_kept_its_data_or_lost_only_its_last_records_continues(offse
 
 @pytest.mark.parametrize("delay_s", [2, 20])
 def test_partition_that_responds_late_is_still_compared(delay_s):
-    """Broker 1 comes back empty, and reports no offset (None) until it leads its partition.
+    """Broker 1 comes back without its data, and leads its partition only after ``delay_s``.
 
-    The run waits for the offset, and detects the loss.
+    Until then, the broker reports no offset (None). The run waits for the offset, and detects the
+    loss.
     """
     world = single_replica_cluster(offset_after_restart=0)
     offset_of = world.high_watermark_of
@@ -121,6 +130,7 @@ def test_empty_broker_is_stopped_while_its_start_command_still_runs():
 
 
 def test_empty_broker_is_stopped_after_a_reboot():
+    """Broker 1 comes back from the reboot without its data: its offset falls from 1000 to 0."""
     world = single_replica_cluster(
         offset_after_restart=0, post_stop=TaskBehaviour(duration_s=20, reboots=True)
     )
@@ -128,7 +138,10 @@ def test_empty_broker_is_stopped_after_a_reboot():
 
 
 def test_empty_broker_is_stopped_even_if_its_settings_cannot_be_read():
-    """Broker 1 comes back without its data. Its offsets alone make the run stop it again."""
+    """Broker 1 comes back without its data, and every request for its settings times out.
+
+    The run detects the loss from the offsets alone, and stops the broker again.
+    """
     world = single_replica_cluster(offset_after_restart=0)
     every_request = range(1, 100)
     world.fail_settings_requests(every_request)
@@ -162,7 +175,11 @@ def test_topic_that_gets_its_first_id_from_an_upgrade_is_still_compared():
 
 @pytest.mark.parametrize("fails_after_restart", [False, True], ids=["before", "after"])
 def test_unreadable_offsets_only_cause_a_warning(fails_after_restart):
-    """Each of the three brokers gets one warning."""
+    """The requests for offsets time out, either before or after each restart.
+
+    The run needs both offsets to detect a loss. It warns once for each of the three brokers, and
+    finishes.
+    """
     world = single_replica_cluster(offset_after_restart=0)
     offset_of = world.high_watermark_of
 
@@ -180,7 +197,11 @@ def test_unreadable_offsets_only_cause_a_warning(fails_after_restart):
 
 
 def test_failed_request_before_the_stop_is_retried():
-    """Without the old offset from the retry, the run could not detect the loss."""
+    """The request for the offset before the stop times out once.
+
+    Broker 1 then comes back without its data. The run needs the old offset to detect that loss, so
+    it must retry the request.
+    """
     world = single_replica_cluster(offset_after_restart=0)
     offset_of = world.high_watermark_of
 
@@ -217,7 +238,11 @@ def test_failed_request_for_topic_ids_does_not_turn_a_new_topic_into_a_loss():
 
 
 def test_replicated_cluster_gets_no_request_for_offsets():
-    """Each partition has three replicas, so an empty broker can fetch its data from the others."""
+    """The run compares offsets only for partitions that have a single replica.
+
+    Here, each partition has three replicas. A broker that loses its data can fetch that data from
+    the other two.
+    """
     world = FileWorld(running=OPERATOR_FILE, in_file=OPERATOR_FILE, replication_factor=3)
     world.registry.offset_source = raising(AssertionError("offsets were requested"))
 
@@ -229,7 +254,11 @@ def test_replicated_cluster_gets_no_request_for_offsets():
 
 @pytest.mark.parametrize("code", ["reboot-loses-data", "stop-loses-data"])
 def test_loss_that_the_plan_warned_about_only_causes_a_warning(code):
-    """All three brokers come back empty, and each gets one warning."""
+    """The plan warns that the brokers will lose their data, which is stored under /tmp.
+
+    All three brokers then come back without their data. The loss was expected, so the run warns
+    once for each broker and finishes.
+    """
     world = single_replica_cluster(offset_after_restart=0)
     for host, readiness in zip(world.hosts, world.preflight_results, strict=True):
         with_warning = replace(readiness, warnings=(Problem("under /tmp", code=code),))

@@ -68,6 +68,10 @@ GUARD_CASES = {
 def test_guard_takes_over_only_if_a_start_may_help(
     behaviour: BrokerBehaviour, guard_takes_over: bool
 ) -> None:
+    """The restart of broker 1 goes wrong in a different way in each case of GUARD_CASES.
+
+    The guard is a process on the broker's host that can start the broker after the run has exited.
+    """
     world = restart_first_broker(behaviour, nodes_on_first_host=2)
     guard = world.guards_of(world.servers[0])[-1]
     assert guard.is_acting is guard_takes_over
@@ -113,7 +117,11 @@ def test_record_of_a_broker_that_is_not_back_shows_whether_it_is_complete(
 def test_unconfirmed_stop_is_resumed_only_if_there_are_post_stop_tasks(
     has_task: bool,
 ) -> None:
-    """The process outlives the 60 s time limit, so its post-stop tasks are skipped."""
+    """The old process takes 80 s to exit, so the run cannot confirm the stop within its 60 s.
+
+    The run therefore skips any post-stop tasks. It prints a resume command only if a skipped task
+    still has to run.
+    """
     world = SingleRestartWorld(BrokerBehaviour(exits_after_s=80.0))
     if has_task:
         world.post_stop.append(Task(RAISE_ERROR))
@@ -128,7 +136,11 @@ def test_unconfirmed_stop_is_resumed_only_if_there_are_post_stop_tasks(
 
 @pytest.mark.parametrize("has_task", [False, True])
 def test_early_external_start_fails_the_run_only_if_there_are_tasks(has_task: bool) -> None:
-    """The broker is started while the tool is suspended. The task would fail if it were run."""
+    """Another process starts the stopped broker while the tool is suspended.
+
+    A post-stop task needs a stopped broker, so the run skips the task and aborts. If the task ran,
+    it would cause "task-failed". A run without tasks accepts the start.
+    """
     tool_suspended = Fault(FaultKind.TOOL_SUSPENDED, after_stop=1, delay_s=0.2, duration_s=9.0)
     world = SingleRestartWorld(
         BrokerBehaviour(stop=CommandBehaviour()), tool_suspended, STARTED_EARLY
@@ -159,7 +171,11 @@ def test_without_tasks_an_early_start_may_run_any_kafka_version() -> None:
 
 
 def test_no_task_runs_if_the_guard_might_start_the_broker_meanwhile() -> None:
-    """The SSH cut disconnects the guard. The task would cause "task-failed" if it were run."""
+    """The SSH cut disconnects the guard, and a disconnected guard starts the broker.
+
+    A post-stop task needs a stopped broker, so the run skips the task. If the task ran, it would
+    raise an error and cause "task-failed".
+    """
     world = SingleRestartWorld(HEALTHY_BROKER, Fault(FaultKind.SSH_CUT, after_stop=1, delay_s=1.0))
     world.post_stop.append(Task(RAISE_ERROR))
 
@@ -234,6 +250,11 @@ def test_steps_without_work_are_not_shown(
 def test_partitions_are_counted_each_interval_of_at_least_2_s_during_a_restart(
     check_interval_s: float, expected_requests: int
 ) -> None:
+    """The test counts the requests during 60 s in which the broker is stopped.
+
+    An interval of 10 s gives 6 requests. An interval of 0.5 s is raised to the minimum of 2 s,
+    which gives 30 requests.
+    """
     world = SingleRestartWorld(unplanned_brokers=1, check_interval_s=check_interval_s)
     requests = list[object]()
 

@@ -32,7 +32,10 @@ def outcome_of(ended_by: Any, state: FinalState) -> Outcome:
 def final_state(
     incomplete: Sequence[int] = (), touched: bool = False, **ids_by_fate: Sequence[int]
 ) -> FinalState:
-    """Build a final state from broker ids. Each further keyword is a `Fate` in lower case."""
+    """Build a final state from broker ids.
+
+    Each extra keyword names a `Fate` in lower case, and lists the brokers that have that fate.
+    """
     fates = {}
     for node in NODES:
         for fate_name, ids in ids_by_fate.items():
@@ -181,7 +184,7 @@ def test_fate_of_a_broker_that_is_not_back_follows_its_status(
 
 
 def test_broker_stopped_by_the_command_of_another_broker_is_treated_as_stopped() -> None:
-    """Such a broker has no restart of its own."""
+    """The run never began to restart this broker, so ``restart`` is None."""
     assert fate_if_not_back(Record(NODES[0]), restart=None, ended_by=BROKER_DOWN) is Fate.STOPPED
 
 

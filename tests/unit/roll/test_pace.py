@@ -76,6 +76,10 @@ def test_window_given_as_a_time_uses_the_wall_clock() -> None:
 
 
 def test_late_cron_job_is_warned_that_its_window_ends_tomorrow() -> None:
+    """--until gives a time of day that passed five minutes ago, so the window ends tomorrow.
+
+    Only an unattended run (--no-confirm) gets a warning about that.
+    """
     five_minutes_ago = datetime.now() - timedelta(minutes=5)
     argv = ["--bootstrap-server", "n1:9092", "--until", f"{five_minutes_ago:%H:%M}"]
     interactive_output = CapturedOutput()
@@ -137,7 +141,8 @@ def test_resume_command_keeps_if_newer_only_after_a_lockout():
 def test_plan_warns_if_the_window_is_too_short() -> None:
     """Three brokers each need 110 s of health checks before their stop (12 checks, 10 s apart).
 
-    With two pauses of 30 s, the last stop is due after 390 s, just as the window ends.
+    The run also pauses twice for 30 s. The last stop is due after 3 * 110 + 2 * 30 = 390 s (6 min
+    30 s). The window ends at that moment, so the plan warns.
     """
     pace = Pace(canary=0, pause=30, window=window(left_s=390))
     lines, warnings = describe_pace(pace, HEALTH_RULE, nodes=3, batches=3, asks=True)
@@ -151,7 +156,8 @@ def test_plan_warns_if_the_window_is_too_short() -> None:
 def test_plan_does_not_warn_if_the_window_is_just_long_enough() -> None:
     """Three brokers each need 110 s of health checks before their stop (12 checks, 10 s apart).
 
-    With two pauses of 30 s, the last stop is due after 390 s, 1 s before the window ends.
+    The run also pauses twice for 30 s. The last stop is due after 3 * 110 + 2 * 30 = 390 s (6 min
+    30 s). The window ends 1 s later.
     """
     pace = Pace(canary=0, pause=30, window=window(left_s=391))
     lines, warnings = describe_pace(pace, HEALTH_RULE, nodes=3, batches=3, asks=True)

@@ -487,10 +487,11 @@ def exporter_reading(process_start_s: int, exported_start_s: int) -> MetricsRead
 def test_two_brokers_that_are_read_from_the_same_exporter_are_refused(
     broker_2_reading, refused_ids
 ) -> None:
-    """The exporters of brokers 1 and 2 report the same start time.
+    """The metrics of brokers 1 and 2 report the same start time, 500 s.
 
-    They are treated as one exporter only if the hosts show that the two processes started at
-    clearly different times.
+    That alone does not prove that they come from one exporter, because brokers can start together.
+    The brokers are refused only if a host shows that its process started at a clearly different
+    time.
     """
     readings = {
         1: exporter_reading(process_start_s=499, exported_start_s=500),
@@ -647,7 +648,12 @@ def test_plan_shows_the_required_number_of_healthy_checks(count, expected_text) 
 def test_short_systemd_stop_timeout_is_reported_with_any_metrics_source(
     shows_process, timeout, load_state, expected_notes
 ) -> None:
-    """A controlled shutdown may take 5 min 30 s. The timeout only applies to a loaded unit."""
+    """systemd kills a process that has not exited within its unit's stop timeout.
+
+    The plan adds a note if that timeout is too short for a controlled shutdown. A timeout of 90 s
+    is too short, and 5 min 30 s is enough. The timeout is ignored if systemd has not loaded the
+    unit.
+    """
     unit_output = f"Id kafka.service\nTimeoutStopUSec {timeout}\nLoadState {load_state}\nend"
     shell = FakeShell({query_script("unit", "kafka"): (0, unit_output)})
     host = Host(shell, stop_command="service kafka stop", start_command="service kafka start")
@@ -732,7 +738,10 @@ def test_new_broker_does_not_hide_a_missing_one() -> None:
 
 
 def test_only_the_count_is_reported_if_brokers_register_under_other_names() -> None:
-    """The cluster file lists n1:9092 and n2:9092, and either of them could be 10.0.0.1."""
+    """The cluster file lists n1:9092 and n2:9092, but only 10.0.0.1 is registered.
+
+    That address could belong to either broker, so the warning cannot say which one is missing.
+    """
     warning = plan_warning(TWO_BROKER_CONFIG, registered_hosts=["10.0.0.1"])
     assert "broker_list lists 2" in warning
     assert ":9092" not in warning

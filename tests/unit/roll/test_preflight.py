@@ -268,7 +268,8 @@ def test_differing_kafka_versions_are_listed_with_their_nodes(versions, expected
 def test_slow_host_is_reported_every_30_s_instead_of_every_5_s():
     """The check of the only host takes 70 s.
 
-    Progress is normally printed every 5 s, but an unchanged count only after 30 s and 60 s.
+    The preflight normally prints its progress every 5 s. If the count of checked hosts has not
+    changed, it prints only every 30 s. The line therefore appears twice, after 30 s and 60 s.
     """
     world = SingleRestartWorld()
     world.registry.lock_problem = lambda: None

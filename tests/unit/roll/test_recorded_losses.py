@@ -60,7 +60,11 @@ class WorldWithRecordedLoss(CliWorld):
     "new_file", [FILE_WITHOUT_RETENTION, KAFKA_SAMPLE_FILE], ids=["gone", "sample file"]
 )
 def test_retry_is_refused_after_something_has_started_the_broker(new_file):
-    """An earlier run left broker 1 stopped because ``new_file`` lacks log.retention.hours=720."""
+    """An earlier run left broker 1 stopped because ``new_file`` lacks log.retention.hours=720.
+
+    The broker is then started with that same file, so it is losing data. Every later run is refused
+    with the recovery steps.
+    """
     world = WorldWithRecordedLoss(new_file)
     world.start_broker_1_with(new_file)
     for arguments in (UPGRADE_RUN, (*SHORT_RUN, "--dry-run"), (*SHORT_RUN, "--broker-ids=2")):
@@ -75,7 +79,11 @@ def test_retry_is_refused_after_something_has_started_the_broker(new_file):
 
 
 def test_recorded_loss_survives_a_start_with_the_sample_file():
-    """The sample file has a retention line, but with Kafka's default instead of the lost value."""
+    """An earlier run recorded that broker 1 lost log.retention.hours=720.
+
+    The broker now starts with Kafka's sample file, which sets the default retention. That does not
+    restore the lost value, so the next run is refused.
+    """
     world = WorldWithRecordedLoss()
     world.start_broker_1_with(KAFKA_SAMPLE_FILE)
     world.run_expecting_refusal(*SHORT_RUN)
@@ -126,6 +134,11 @@ def test_nothing_else_advises_a_start_while_the_broker_is_down():
     ids=["restored", "intended", "edited"],
 )
 def test_recorded_loss_is_cleared_when_the_broker_runs_with_a_line_for_that_setting(file):
+    """An earlier run recorded that broker 1 lost log.retention.hours=720.
+
+    The operator restores that line, confirms the default with log.retention.ms, or chooses a new
+    value. In each case, the next run clears the record.
+    """
     world = WorldWithRecordedLoss()
     world.start_broker_1_with(file)
 
@@ -200,7 +213,11 @@ def test_no_configuration_check_goes_ahead_and_keeps_the_record():
 
 
 def test_marker_of_version_1_3_refuses_until_the_broker_is_back():
-    """Version 1.3 of this tool did not record which line was lost, so no fix can be verified."""
+    """Version 1.3 of this tool recorded that broker 1 lost a line, but not which line.
+
+    A run is refused while the broker is down. Once the broker is back, the next run reports that it
+    cannot verify the fix, and clears the marker.
+    """
     world = WorldWithRecordedLoss()
     world.lock.marker = MARKER_OF_1_3
     world.run_expecting_refusal(*SHORT_RUN)
@@ -212,7 +229,10 @@ def test_marker_of_version_1_3_refuses_until_the_broker_is_back():
 
 
 def test_recorded_loss_lasts_until_every_lost_line_is_back():
-    """The sample file resets both log.dirs and the retention, and only log.dirs is restored."""
+    """An upgrade installed Kafka's sample file, which reset both log.dirs and the retention.
+
+    The operator restores only log.dirs. The retention is still wrong, so the next run is refused.
+    """
     world = WorldWithRecordedLoss(KAFKA_SAMPLE_FILE)
     world.start_broker_1_with(KAFKA_SAMPLE_FILE | {"log.dirs": OPERATOR_FILE["log.dirs"]})
     assert "is LOSING DATA" in str(world.run_expecting_refusal(*SHORT_RUN))
@@ -229,6 +249,10 @@ def test_command_of_two_lines_still_works_as_printed_in_a_step():
 
 
 def test_marker_of_version_1_4_refuses_until_the_line_is_back():
+    """Version 1.4 of this tool recorded in the marker that broker 1 lost its retention line.
+
+    Later runs are refused until the broker runs with that line again.
+    """
     world = WorldWithRecordedLoss()
     world.lock.marker = MARKER_OF_1_3.replace(
         "}]",

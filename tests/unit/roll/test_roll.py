@@ -54,7 +54,10 @@ def count_one_under_replicated(
 def test_under_replicated_count_is_cleared_when_the_run_moves_on(
     world: SingleRestartWorld, step: Step, expected_count: int | None
 ) -> None:
-    """The last health check counted 0 partitions. A stop makes that count stale (None)."""
+    """The last health check counted 0 under-replicated partitions.
+
+    A stop makes that count stale, so the run clears it to None. The other two steps keep the count.
+    """
     world.roll.enter(step)
     assert world.snapshot.under_replicated == expected_count
 
@@ -74,7 +77,10 @@ def test_under_replicated_count_during_a_restart_survives_a_step_change(
 def test_partitions_are_not_counted_if_no_broker_or_every_broker_is_stopped(
     world: SingleRestartWorld, stopping_ids: tuple[int, ...]
 ) -> None:
-    """Neither or both of the cluster's two brokers are stopped, so no request may be sent."""
+    """This count is only displayed during a restart, and a running broker must provide it.
+
+    The cluster has two brokers. The run sends no request if neither is stopped, or if both are.
+    """
     mark_stopping(world.roll, stopping_ids)
 
     def fail_test() -> None:

@@ -207,7 +207,11 @@ def test_wait_for_neighbours_takes_the_expected_time(
 
 
 def test_process_that_was_not_there_before_the_stop_is_not_waited_for() -> None:
-    """The new process never finishes its shutdown, so waiting for it would take minutes."""
+    """A node of another cluster appears on the host after the stop, and hangs in its shutdown.
+
+    The stop command cannot have caused that shutdown, so the run does not wait for the node. The
+    last health check begins less than 30 s after the stop.
+    """
     world = SingleRestartWorld()
     new_node = Server(world, FOREIGN_NODE_ID, NEVER_STOPS)
     new_node.terminate()
@@ -261,7 +265,11 @@ def test_wrongly_stopped_node_of_another_cluster_is_reported_down_unless_back(
 
 
 def test_neighbours_are_started_even_if_the_broker_stays_down() -> None:
-    """The stop command of broker 1 also stops brokers 2 and 3. The run never reaches broker 4."""
+    """The stop command of broker 1 also stops brokers 2 and 3, which share its host.
+
+    Broker 1 crashes after every start, but the run still starts brokers 2 and 3. The run then
+    aborts, so brokers 1 and 4 remain to be restarted.
+    """
     crashing_broker = BrokerBehaviour(crashes_after_s=(2.0,) * 9, logged_error="wrong")
     world = World(on_one_machine(crashing_broker, max_unavailable=1))
 

@@ -32,7 +32,13 @@ def test_election_without_a_response_is_reported_and_the_run_continues() -> None
 def test_older_health_result_requires_more_checks_before_a_stop(
     check_interval_s: float, result_age_s: float, had_streak: bool, expected_checks: int
 ) -> None:
-    """`renew_health` returns whether it found the cluster unhealthy, which never happens here."""
+    """A health result stays valid for 10 s plus the check interval, but for at most 20 s.
+
+    An older result requires one new check. If the result is older than a whole streak takes, the
+    run repeats all six checks, but only once for each stop. Six checks, 5 s apart, take 25 s.
+
+    `renew_health` returns False because it never finds the cluster unhealthy.
+    """
     world = SingleRestartWorld(check_count=6, check_interval_s=check_interval_s)
     roll = world.make_roll()
     roll.watch.healthy_at = world.clock.now() - result_age_s

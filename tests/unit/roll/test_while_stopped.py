@@ -68,8 +68,10 @@ def world_with_upgrade(
 
 @pytest.mark.parametrize("starts_broker", [False, True])
 def test_command_runs_while_the_broker_is_down_and_may_start_it(starts_broker) -> None:
-    """The fake upgrade asserts that it runs between stop and start, and prints "Setting up
-    kafka"."""
+    """The fake upgrade command prints "Setting up kafka".
+
+    It also asserts that it runs after the stop command and before the start command.
+    """
     world = world_with_upgrade(UPGRADE_SUCCEEDED, starts_broker)
 
     assert world.run().exit_code == 0
@@ -125,7 +127,11 @@ def test_reboot_takes_half_an_hour_at_most_by_default(
 def test_start_during_an_upgrade_is_accepted_only_with_the_new_version(
     running_version, expected_exit_code
 ) -> None:
-    """A supervisor may start the broker before the new package is unpacked."""
+    """The broker is started during an upgrade that installs Kafka 4.4.0.
+
+    A broker that still runs 4.1.0 has missed the upgrade, so the run aborts with exit code 4. If
+    the running version is unknown, the run accepts the start.
+    """
     world = world_with_upgrade(UPGRADE_SUCCEEDED, starts_broker=True)
     world.server.version = running_version
     world.server.installed_version = "4.4.0"
@@ -158,7 +164,11 @@ def test_start_during_an_upgrade_is_accepted_only_with_the_new_version(
 def test_start_during_an_upgrade_is_rejected_if_files_changed_afterwards(
     change, expected_exit_code, expected_text
 ) -> None:
-    """Puppet may start the broker, and then replace its Java."""
+    """The upgrade starts the broker, and may replace Java afterwards, as Puppet can.
+
+    If Java changed after the start, the broker still runs the old Java, so the run aborts with exit
+    code 4. If the files cannot be checked, the run only warns.
+    """
     world = world_with_upgrade(UPGRADE_SUCCEEDED, starts_broker=True)
     world.host.last_change_of_start_files = lambda: change  # type: ignore
 
@@ -221,7 +231,11 @@ def test_all_post_start_tasks_run_while_the_broker_is_up() -> None:
 
 
 def test_start_during_an_upgrade_is_rejected_if_a_python_task_also_ran() -> None:
-    """The tool cannot tell what a Python task has changed."""
+    """A Python task runs, and then the upgrade starts the broker.
+
+    The run accepts such a start only if the broker has picked up every change. The run cannot tell
+    what a Python task has changed, so it aborts.
+    """
     world = world_with_upgrade(UPGRADE_SUCCEEDED, starts_broker=True)
     world.post_stop.insert(0, Task(lambda: None))
 
@@ -244,7 +258,11 @@ def test_unit_changed_by_a_task_must_be_reloaded() -> None:
 def test_upgrade_of_a_slow_broker_is_complete_unless_it_was_started_early(
     is_started_early: bool,
 ) -> None:
-    """The broker misses the time limit. If it started during the upgrade, it may run old files."""
+    """The upgrade succeeds, but the broker does not join the cluster within the time limit.
+
+    Its record is complete if it needs no further restart. A broker that started during the upgrade
+    may be running the old files, so its record is incomplete.
+    """
     world = world_with_upgrade(
         UPGRADE_SUCCEEDED, is_started_early, BrokerBehaviour(registers_after_s=2000.0)
     )
@@ -305,7 +323,11 @@ def disconnecting_host(monkeypatch: pytest.MonkeyPatch) -> Host:
 def test_upgrade_whose_connection_breaks_is_waited_for(
     monkeypatch, disconnecting_host, time_limit_s, unused_responses, expected_advice
 ) -> None:
-    """Each response tells one poll whether the upgrade is still running on the host."""
+    """After the connection breaks, the tool polls the host until the upgrade exits.
+
+    Each poll consumes one response, where True means that the upgrade is still running. With a time
+    limit of 0 s, the tool does not poll at all.
+    """
     responses = [True, True, False]
     monkeypatch.setattr(disconnecting_host._control, "_still_runs", lambda _name: responses.pop(0))
 
@@ -421,6 +443,7 @@ def test_kafka_version_before_and_after_is_reported(
 def test_restart_summary_line_includes_the_version(
     has_upgrade_command: bool, new_version: str, is_version_shown: bool
 ) -> None:
+    """The summary shows the version if an upgrade command ran or if the version changed."""
     world = world_with_upgrade(UPGRADE_SUCCEEDED) if has_upgrade_command else SingleRestartWorld()
     set_old_version(world, "4.1.1")
     world.server.version = new_version
@@ -442,7 +465,11 @@ def test_restart_summary_line_includes_the_version(
 def test_unfinalised_upgrade_is_reported_at_the_end(
     active_version, max_versions, is_reported
 ) -> None:
-    """``max_versions`` has each node's newest metadata.version, so 27 is the newest common one."""
+    """``max_versions`` lists the newest metadata.version that each node supports.
+
+    If all nodes support a version newer than the active one, the run prints the command that
+    finalises the upgrade. That command uses 27, the newest version that both nodes support.
+    """
     command = "kafka-features.sh --bootstrap-server n1:9001 upgrade --feature metadata.version=27`"
     world = SingleRestartWorld(registry=KRAFT)
     versions = active_version, dict(enumerate(max_versions))
@@ -485,7 +512,11 @@ def test_only_a_simple_command_is_passed_to_sudo_without_a_shell(
 
 
 def test_multiline_start_command_continues_after_a_failed_line() -> None:
-    """The shell gets -c instead of -ec, both with sudo and as root."""
+    """A shell with the -e option exits at the first line that fails.
+
+    The start command must continue, so its shell gets -c instead of -ec. This applies both with
+    sudo and as root.
+    """
     start = "rm /run/stale\nsystemctl start kafka\n"
     host = Host(
         FakeShell(), stop_command="stop", start_command=start, while_stopped={WHILE_STOPPED: "a\nb"}
@@ -551,7 +582,11 @@ def test_kafka_is_not_reported_as_too_old_unless_a_finalised_upgrade_is_undone(
 def test_node_of_another_cluster_is_not_mistaken_for_the_stopped_broker(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The host has no systemd unit, so only the metrics identify the broker's process."""
+    """A node of another cluster keeps running on the host while the broker is stopped.
+
+    The host has no systemd unit, so only the metrics identify the broker's process. If the run
+    mistook the other node for the broker, it would skip the second task.
+    """
     monkeypatch.setattr(Machine, "_unit_lines", lambda *_: iter(()))
     world = SingleRestartWorld()
     completed_tasks = list[int]()
