@@ -78,7 +78,11 @@ ANONYMOUS_VOLUME = Mount("volume", DATA_DIR, "/var/lib/volumes/4f", "4f" * 32)
 def test_stop_timeout_comes_from_the_command_or_the_container(
     command: str, container_timeout: float | None, expected_timeout: float | None
 ) -> None:
-    """The engine's default is 10 s. None means that no kill is known to follow."""
+    """The timeout is the number of seconds after which the engine kills the container.
+
+    The command's option overrides the container's setting, which defaults to 10 s. The result is
+    None if the command never kills the container, or if the tool cannot tell.
+    """
     assert engine_timeout_s(engine_calls(command), container_timeout) == expected_timeout
 
 
@@ -216,10 +220,10 @@ def test_commands_that_lose_the_containers_data_are_detected(
 def test_container_exit_code_shows_whether_the_shutdown_was_clean(
     lines: list[str], is_jvm_first: bool, is_killed: bool, was_clean: bool
 ) -> None:
-    """Exit code 143 (SIGTERM) means a clean shutdown, and 137 (SIGKILL) an unclean one.
+    """Exit code 143 (SIGTERM) means a clean shutdown. 137 (SIGKILL) means an unclean one.
 
-    ``was_clean`` is None (unknown) for any other code, or if the JVM is not the container's first
-    process.
+    ``was_clean`` is None (unknown) for any other code. It is also None if the container's first
+    process is a wrapper script, because the exit code then belongs to the script and not the JVM.
     """
     result = judge_exit(query_output(lines), is_jvm_first)
     assert bool(result.killed_by) == is_killed
@@ -245,7 +249,7 @@ def inspect_json(**changes: object) -> str:
 def quadlet_shell(
     is_engine_allowed: bool = True, commands: Sequence[str] = QUADLET_COMMANDS, **changes: object
 ) -> FakeShell:
-    """Return a host whose unit allows 330 s, and whose container's configuration is broken."""
+    """Return a host with a unit stop timeout of 330 s and a broken Kafka configuration."""
     state = [
         *unit_lines(main=800, name="conmon", program="/usr/bin/podman"),
         "TimeoutStopUSec 330s",
@@ -305,7 +309,10 @@ def test_only_data_outside_a_volume_gets_a_warning(
 
 
 def test_a_unit_that_removes_the_container_before_its_start_gets_a_warning() -> None:
-    """By default, the data is not on a volume, so `compose down` deletes it."""
+    """The unit runs `compose down` before each start, which removes the container.
+
+    `quadlet_host` keeps the data inside the container, so the data would be lost.
+    """
     commands = [
         "ExecStop podman compose stop",
         "ExecStartPre podman compose down",
@@ -341,7 +348,11 @@ def test_the_configuration_is_checked_or_reported_as_unchecked(
 
 
 def test_without_the_engine_the_plan_lists_what_was_not_checked() -> None:
-    """The container cannot be inspected: podman's default 10 s applies, and no exit is known."""
+    """The SSH user may not run podman, so the tool cannot inspect the container.
+
+    The tool assumes podman's default stop timeout of 10 s. It lists the volumes as unchecked, and
+    it learns nothing about the container's exit.
+    """
     host = quadlet_host(is_engine_allowed=False)
     readiness = host.preflight(jvm=None)
 
@@ -354,7 +365,10 @@ def test_without_the_engine_the_plan_lists_what_was_not_checked() -> None:
 def test_the_exit_code_is_not_read_over_the_last_open_connection(
     has_spare_connection: bool,
 ) -> None:
-    """The last connection is reserved for the start command."""
+    """The tool reserves its last SSH connection for the start command.
+
+    It therefore queries the container's exit code only if it has a spare connection.
+    """
     shell = quadlet_shell()
     host = host_of(shell)
     host.preflight(jvm=None)
@@ -371,7 +385,10 @@ def test_the_exit_code_is_not_read_over_the_last_open_connection(
 def test_data_in_a_container_that_a_script_starts_gets_a_warning(
     mounts: list[dict[str, str]], expected_codes: list[str]
 ) -> None:
-    """The unit shows no engine commands, so the tool assumes that the container is replaced."""
+    """The unit does not call podman directly, so its effect on the container is unknown.
+
+    The tool assumes that a restart replaces the container. It warns if the data is not on a mount.
+    """
     warnings = quadlet_host(commands=(), mounts=mounts).preflight(jvm=None).warnings
     assert [warning.code for warning in warnings] == expected_codes
 
@@ -382,7 +399,11 @@ def test_data_in_a_container_that_a_script_starts_gets_a_warning(
 def test_volumes_are_listed_as_unchecked_if_the_host_hides_the_process(
     stop: str, is_listed: bool
 ) -> None:
-    """Without a visible process, only the stop command can reveal that there is a container."""
+    """The host hides the node's process, so the tool cannot inspect its container.
+
+    If the stop command calls docker, the tool knows that a container exists, and lists the volumes
+    as unchecked. A stop script gives no sign of a container, so the volumes are not listed.
+    """
     queries = Queries(FakeShell({}), Clock())  # type: ignore[arg-type]
     container = NodeContainer(queries, stop, "/opt/kafka/start.sh")
     container.inspect(HostProcess(Presence.UNKNOWN), None)
@@ -396,7 +417,7 @@ def test_volumes_are_listed_as_unchecked_if_the_host_hides_the_process(
 
 @pytest.fixture
 def node_pid() -> Iterator[int]:
-    """The pid of a child of this process, which stands in for the container's first process."""
+    """The PID of a child process. The test process acts as the container's first process."""
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
         yield process.pid
 
@@ -447,7 +468,11 @@ def test_nothing_runs_in_the_container_of_a_process_that_has_exited(node_pid: in
 def test_mounted_file_that_only_the_login_can_read_is_not_passed_on(
     tmp_path: Path, mode: int, is_read: bool
 ) -> None:
-    """The login (4242) is not the node's user (4243), so the file must be world-readable."""
+    """The SSH user (uid 4242) reads a mounted file on behalf of the node's user (uid 4243).
+
+    The script must not pass on content that the node's user cannot read. Here, that user can read
+    the file only if it is world-readable.
+    """
     file = tmp_path / "server.properties"
     file.write_text("private")
     file.chmod(mode)
@@ -532,11 +557,13 @@ def host_with_unit(directory: Path, commands: dict[str, str], **changes: object)
 def test_compose_in_the_foreground_stops_with_the_containers_timeout(
     tmp_path: Path, commands: dict[str, str], container_timeout: int | None, expected_timeout: int
 ) -> None:
-    """The stop timeout is that of the first command that stops the container.
+    """The first command that stops the container determines the stop timeout.
 
-    That is ExecStop, or else a foreground `compose up`, and only then ExecStopPost. The command
-    uses its -t, the container's timeout (None if unset), or 10 s. Without such a command, the
-    unit's 330 s applies.
+    ExecStop runs first. Next, systemd sends SIGTERM, which makes a foreground `compose up` stop the
+    container. ExecStopPost runs last.
+
+    The command uses its -t option. Without -t, it uses the container's timeout, which defaults to
+    10 s. If no command stops the container, the unit's timeout of 330 s applies.
     """
     host = host_with_unit(tmp_path, commands, timeout=container_timeout)
     assert host.preflight(jvm=None).stop_timeout_s == expected_timeout
@@ -603,7 +630,7 @@ def test_the_journal_is_read_if_the_container_was_removed(tmp_path: Path) -> Non
 def test_recovery_progress_comes_from_the_containers_log_or_else_the_journal(
     tmp_path: Path, logs_to_console: bool
 ) -> None:
-    # the container's time zone and clock do not matter, because the engine selects the lines
+    # The old timestamps do not matter, because `podman logs --since` selects the recent lines.
     recovery = (
         "echo '[2020-01-01 00:00:01,000] INFO [LogLoader partition=orders-3, dir=/data] "
         "Recovering unflushed segment 700. 0/2 recovered for orders-3.'; "

@@ -182,7 +182,7 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Machine
 
 
 def arm(guard: Guard, pid: int, limit: float = 60.0) -> None:
-    """Arm the guard twice. Its response in between shows that it has identified the process."""
+    """Arm the guard, wait until it has identified the node's process, and arm it again."""
     for _ in range(2):
         assert guard.rest()
         guard.watch(pid, limit)
@@ -342,10 +342,10 @@ def test_guard_also_starts_other_nodes_that_the_stop_took_down(machine: Machine)
 def test_node_stopped_by_another_run_is_left_to_the_newer_guard(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Two runs guard two nodes of one host. The newer run stops its node, and the older run dies.
+    """Two runs each guard one node of a host. The newer run stops its node. The older run dies.
 
-    The older guard would normally start a missing neighbour. Here it must not, because the newer
-    run may be upgrading that node.
+    When its run dies, a guard normally starts any other node of the host that has gone down. The
+    older guard must not do that here, because the newer run may be upgrading the stopped node.
     """
     start_neighbour = replace_once(machine.start_command, "server.properties", "again.properties")
     older_guard = Guard(machine)
@@ -480,7 +480,11 @@ def test_orphaned_guard_does_not_start_the_node_during_the_next_run(
 def test_only_the_newer_of_two_orphaned_guards_starts_the_node(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The guards may belong to different users, who cannot kill each other's processes."""
+    """Two runs guard the same node, and both runs die.
+
+    A new guard normally kills the older one, but it cannot kill a guard of another user. The test
+    disables that kill. The older guard must then notice the newer guard and exit.
+    """
     patch_script(monkeypatch, old='kill "$pid"', new=":")
     older_guard = armed_guard(machine)
     newer_guard = armed_guard(machine)
@@ -496,10 +500,13 @@ def test_only_the_newer_of_two_orphaned_guards_starts_the_node(
 
 
 def test_node_without_a_known_pid_is_started_once(machine: Machine) -> None:
-    """A container's metrics do not report the PID on the host. A second start command could do
-    harm, because it may be a restart."""
+    """The guard is armed without a PID, as happens for a node in a container. The run then dies.
+
+    The guard starts the node, and accepts any new process that matches the pattern as that node. It
+    must not send a second start command, because that command may restart a running node.
+    """
     guard = Guard(machine)  # type: ignore[arg-type]
-    # The path of the properties file does not match the nodes of other tests.
+    # The pattern is the path of the properties file, so it matches no node of another test.
     unique_pattern = shlex.split(machine.start_command)[-1]
     guard.post(machine.name, unique_pattern, machine.start_command)
     machine.stop()
@@ -532,7 +539,7 @@ def test_a_node_that_was_never_stopped_is_left_alone(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The run disconnects before the stop. The guard waits 1 s for an exit, and then gives up."""
-    monkeypatch.setattr(guard_module, "ENDS_S", 1.0)  # the minimum of `limit`, normally 600 s
+    monkeypatch.setattr(guard_module, "ENDS_S", 1.0)  # otherwise, the limit is raised to 600 s
     armed_guard(machine, limit=1).close()
     wait_for_guard_exit(machine)
 
@@ -541,7 +548,11 @@ def test_a_node_that_was_never_stopped_is_left_alone(
 
 
 def test_neighbour_with_the_same_command_line_is_not_taken_for_the_node(machine: Machine) -> None:
-    """Each of two nodes may have its server.properties in its own working directory."""
+    """A neighbour has the same command line as the node. The run dies, and the node stops.
+
+    The guard saw both processes run at the same time, so it knows that the neighbour is another
+    node. It must therefore start the stopped node.
+    """
     machine.neighbours.append(subprocess.Popen(shlex.split(machine.start_command)))
     wait_until(lambda: machine.starts == 1)
     armed_guard(machine).close()
@@ -553,6 +564,10 @@ def test_neighbour_with_the_same_command_line_is_not_taken_for_the_node(machine:
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only root can be another user")
 def test_process_of_another_user_is_not_taken_for_the_node(machine: Machine) -> None:
+    """The node stops and the run dies. Another user runs a process that looks like the node.
+
+    The guard must ignore that process and start the node.
+    """
     guard = armed_guard(machine)
     arguments = ["java", "-f", "/dev/null", "--", *shlex.split(machine.start_command)[1:]]
     with tempfile.TemporaryDirectory() as directory:
@@ -571,7 +586,10 @@ def test_process_of_another_user_is_not_taken_for_the_node(machine: Machine) -> 
 
 
 def test_heartbeat_is_never_sent_after_rest() -> None:
-    """A heartbeat repeats the `watch` line, so a late one would arm the guard again."""
+    """The `watch` line arms the guard, and the `rest` line disarms it.
+
+    A heartbeat repeats the `watch` line. A heartbeat after `rest` would arm the guard again.
+    """
     sent_lines: list[str] = []
 
     class SlowSession:
@@ -596,11 +614,13 @@ def test_heartbeat_is_never_sent_after_rest() -> None:
 
 
 def test_responsive_guard_is_kept_and_unresponsive_guard_is_replaced() -> None:
-    """`post` is called three times: with no guard, a responsive guard, and an unresponsive one.
+    """`post` ensures that a guard is running. The test calls it three times.
 
-    It probes an existing guard with a new `task` line, and replaces the guard if there is no
-    response. The lines are "watch PID EXIT_LIMIT" and "task PID EXIT_LIMIT SEQUENCE TASK_LIMIT".
-    The exit limit is raised to its minimum of 600 s.
+    The first call launches a guard. Each later call probes that guard with a new `task` line. The
+    second call gets a response and keeps the guard. The third gets none and replaces the guard.
+
+    The lines are "watch PID EXIT_LIMIT" and "task PID EXIT_LIMIT SEQUENCE TASK_LIMIT". The tool
+    raises the exit limit from 60 s to its minimum of 600 s.
     """
     sent_lines: list[str] = []
     # Whether each expected response arrives.
@@ -645,7 +665,7 @@ def test_responsive_guard_is_kept_and_unresponsive_guard_is_replaced() -> None:
 def test_node_is_started_although_its_pid_is_unknown(machine: Machine) -> None:
     """The guard is armed without a PID, the node stops, and the run disconnects."""
     guard = Guard(machine)  # type: ignore[arg-type]
-    # The path of the properties file does not match the nodes of other tests.
+    # The pattern is the path of the properties file, so it matches no node of another test.
     unique_pattern = shlex.split(machine.start_command)[-1]
     guard.post(machine.name, unique_pattern, machine.start_command)
     guard.watch(UNKNOWN_PID, limit=60)

@@ -151,7 +151,7 @@ UNREADABLE_PROCESS = process_response(age_s=None).replace("\nend", "\nunread 77\
 
 
 def test_incomplete_process_response_is_an_error() -> None:
-    """`JVM` has PID 77."""
+    """The tool looks up PID 77, which `JVM` reports. The error names that PID's file in /proc."""
     truncated_response = "\n".join(process_response(age_s=503).splitlines()[:-2])
     for response in (
         (127, "sh: not found"),
@@ -182,9 +182,10 @@ def test_process_hidden_by_hidepid_is_not_identified() -> None:
 def test_process_that_execs_java_late_is_still_identified(
     pid: int, age_s: int, is_found: bool
 ) -> None:
-    """The metrics (`JVM`) report PID 77 and an uptime of 500 s, but the host shows another age.
+    """The metrics (`JVM`) report PID 77 and an uptime of 500 s. The host shows another age.
 
-    An older process still matches, because a start script may wait before it execs Java.
+    A start script may wait before it execs Java, so a process can be older than its JVM. The tool
+    therefore accepts an older process with the same PID. It rejects a younger process.
     """
     jvm_on_host = Jvm(start_ms=0, uptime_ms=age_s * 1000, pid=pid)
     host = make_host(FakeShell({PROCESS_QUERY: (0, process_response(age_s))}))
@@ -235,7 +236,10 @@ def test_start_waiting_for_its_login_is_treated_as_running() -> None:
 
 
 def test_shell_startup_output_without_a_newline_hides_no_response() -> None:
-    """The title stands for a profile's output. `PRINT_BEGIN` marks where the command's begins."""
+    """A shell profile prints "title" without a newline, and then the command runs.
+
+    `PRINT_BEGIN` prints a marker between the two outputs. The tool keeps only the text after it.
+    """
     line = f"printf title; printf title >&2; {PRINT_BEGIN}echo 0; echo no >&2"
     completed = subprocess.run(["sh", "-c", line], capture_output=True, check=True)
     assert [_own_lines(completed.stdout), _own_lines(completed.stderr)] == ["0", "no"]
@@ -266,6 +270,11 @@ def test_root_needs_no_sudo_and_no_password() -> None:
 def test_manual_status_command_is_derived_from_the_node_commands(
     stop: str, start: str, log_command: str, expected_command: str
 ) -> None:
+    """The tool suggests a command with which the operator can check the node.
+
+    It prefers the log command. Its second choice is the status of the service that the stop command
+    names, or else the start command. Its last choice is pgrep.
+    """
     shell: Any = FakeShell()
     assert (
         Host(shell, stop, start, log_command=log_command).status_by_hand
@@ -373,7 +382,8 @@ SUDO_CASES: tuple[tuple[Secret | None, str, Any, list[str], str], ...] = (
         (None, NOPASSWD_FOR_BOTH, {"start_check": (1, sudo_output)}, [code], expected_text)
         for sudo_output, (code, expected_text) in REFUSALS.items()
     ),
-    # An unclear listing is a problem: if sudo does not read the password, the command gets it.
+    # The listing does not show whether sudo needs the password. Sending it anyway is unsafe,
+    # because the command would receive a password that sudo does not read.
     *(
         (
             password,
@@ -476,7 +486,10 @@ def test_command_problem_names_its_option() -> None:
 
 
 def test_sudo_password_goes_to_stdin_and_never_into_a_command_line() -> None:
-    """Only the start needs `PASSWORD` ("hunter2"). ``shell.secrets`` records each stdin."""
+    """sudo needs `PASSWORD` ("hunter2") for the start command, but not for the stop command.
+
+    ``shell.secrets`` maps each command to the secret that it received on stdin.
+    """
     shell = shell_with_sudo(NOPASSWD_FOR_STOP, PASSWORD)
     host = Host(shell, "service kafka stop", "service kafka start", PASSWORD)
     assert host.preflight(JVM).problems == ()
@@ -509,10 +522,11 @@ def test_sudo_password_goes_to_stdin_and_never_into_a_command_line() -> None:
 def test_sudo_is_not_tried_without_the_password_before_a_stop_that_needs_it(
     listing: str, is_tried: bool
 ) -> None:
-    """sudo allows the stop command either without a password or only with one.
+    """sudo allows the stop command either without a password or only with a password.
 
-    Only a passwordless stop is preceded by `sudo -n -l`. That call lets the host notice a slow sudo
-    before it checks the stop's deadline.
+    The host drops a stop that misses its deadline. It runs `sudo -n -l` before it checks that
+    deadline, so that the check includes the delay of a slow sudo. If the stop needs a password, the
+    tool leaves out that extra call.
     """
     shell = shell_with_sudo(listing, PASSWORD)
     # A stop has a deadline only if the host has reported its uptime.
@@ -627,10 +641,10 @@ class CommandDroppingHost(FakeShell):
 def test_start_command_is_treated_as_running_until_its_exit_is_known(
     shell: FakeShell, may_run: bool
 ) -> None:
-    """A start command is issued, and in all but the first case the connection breaks.
+    """The tool sends a start command. In all but the first case, the connection breaks.
 
-    The host is then queried for that command. Unless it was never sent or has exited, it is treated
-    as running, which prevents a second start.
+    The tool assumes that the command is still running, which prevents a second start. It drops that
+    assumption only if it knows that the command was never sent or has exited.
     """
     host = make_host(shell)
     assert not host.start_command_may_run()
@@ -708,7 +722,11 @@ def test_blocker_is_checked_when_the_stop_is_sent() -> None:
 def test_thread_exhaustion_blocks_a_stop_but_not_a_start_or_query(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A stop needs its own thread, because a hanging stop would otherwise hold up the start."""
+    """The tool cannot create any more threads.
+
+    A query and a start still work without a new thread. A stop needs its own thread, because a
+    hanging stop would otherwise delay the start. The tool therefore does not send the stop.
+    """
 
     def fail_thread_start(*_args: object, **_options: object) -> None:
         raise RuntimeError("can't start new thread")
@@ -766,8 +784,9 @@ def test_a_start_command_that_cannot_work_is_found_without_running_it(
 ) -> None:
     """The preflight compares the start command with the host's unit and init script.
 
-    ``unit_response`` says which of them exist, and ``script_response`` whether the script contains
-    the command's verb. An empty ``expected_code`` means that the command is accepted.
+    ``unit_response`` says whether the unit and the script exist. ``script_response`` says whether
+    the script contains the command's verb, such as "start". An empty ``expected_code`` means that
+    the preflight accepts the command.
     """
     responses = {query_script("unit", "kafka"): (0, f"{unit_response}end")}
     for verb in ("strat", "start-all"):
@@ -844,10 +863,11 @@ def test_a_start_command_is_known_by_its_unit_or_its_script(
 def test_stop_that_reaches_the_host_late_is_not_run(
     tmp_path: Path, delay_s: float, should_run: bool
 ) -> None:
-    """Another broker may be down by the time that a delayed stop arrives.
+    """A late stop is unsafe, because another broker may have gone down in the meantime.
 
-    The host drops a stop that is over 10 s late by its uptime. Backdating the uptime that the tool
-    last read simulates the delay.
+    Each stop therefore carries a deadline, which the tool calculates from the host's uptime. The
+    host drops a stop that is over 10 s late. The test simulates a delay by reporting an uptime that
+    is ``delay_s`` too low.
     """
     uptime = float(Path("/proc/uptime").read_text().split()[0])
     stopped_flag = tmp_path / f"late-{delay_s}"
@@ -940,9 +960,10 @@ def test_a_command_that_an_earlier_run_has_left_behind_is_found(
 def test_the_plan_warns_about_the_guard_of_an_earlier_version(
     response: str, expected_codes: list[str]
 ) -> None:
-    """A guard of an earlier version of this tool gets a warning if it still runs on the host.
+    """The preflight warns if a guard from an earlier version of this tool still runs on the host.
 
-    It is found by its process name. Current guards have no "kafka-" prefix.
+    Only those old guards have a process name that starts with "kafka-". The preflight searches for
+    that name.
     """
     query = query_script("command_runs", "kafka-rolling-restart-guard-[0-9a-f]")
     readiness = make_host(FakeShell({query: (0, f"{response}\nend")})).preflight(jvm=None)
@@ -966,7 +987,11 @@ def test_the_plan_warns_about_the_guard_of_an_earlier_version(
 def test_unit_not_enabled_at_boot_is_reported_before_a_reboot(
     unit_properties: str, starts_at_boot: bool
 ) -> None:
-    """If the run dies during the reboot, nothing else starts the node."""
+    """A reboot kills the guard. If the run dies too, only systemd can start the node again.
+
+    So if the run reboots hosts and the unit does not start at boot, the preflight suggests
+    `systemctl enable`.
+    """
     shell = FakeShell({query_script("unit", "kafka"): (0, f"{LOADED_UNIT}{unit_properties}\nend")})
     for tasks, should_warn in (({}, False), ({REBOOT: "reboot"}, not starts_at_boot)):
         commands = ("service kafka stop", "service kafka start")
@@ -977,6 +1002,7 @@ def test_unit_not_enabled_at_boot_is_reported_before_a_reboot(
 
 
 def test_start_script_without_a_unit_is_reported_before_a_reboot() -> None:
+    """A reboot kills the guard. The tool also knows no unit that would start the node at boot."""
     readiness = Host(
         FakeShell(), stop_command="stop", start_command="/opt/start.sh", while_stopped={REBOOT: "x"}
     ).preflight(jvm=None)
@@ -1002,7 +1028,10 @@ def test_start_script_without_a_unit_is_reported_before_a_reboot() -> None:
 def test_broker_that_logout_may_kill_gets_a_warning(
     logind_settings: str, affected_users: list[str], start: str, user: str, uid: int
 ) -> None:
-    """logind kills the session's processes: the guard, and a broker that a script started."""
+    """When one of the ``affected_users`` logs out, logind kills all processes of that SSH session.
+
+    The guard always runs in the session. The broker runs there only if a plain script started it.
+    """
     shell = FakeShell({query_script("unit", "kafka"): (0, f"{LOADED_UNIT}end")})
     shell.responses[query_script("logind")] = (0, f"{logind_settings}user {user}\nend")
     shell.responses["id -u\n"] = (0, str(uid))

@@ -47,7 +47,8 @@ def process_and_directories(
 ) -> Iterator[tuple[int, list[Path]]]:
     """Yield a PID, and one directory per test that is older than that process.
 
-    They are created together, because only waiting can make a directory older.
+    Only waiting can make a directory older. All directories are therefore created together, so
+    that the tests wait only once.
     """
     directories = [
         make_release(tmp_path_factory.mktemp("release")) for _ in range(len(CHANGES) + 3)
@@ -125,7 +126,10 @@ def test_one_change_is_enough_and_the_newest_is_named(directory: Path, pid: int)
 
 
 def test_hidden_process_takes_its_age_from_the_metrics(directory: Path) -> None:
-    """The host does not show the process's age, so its uptime plus `SLACK_S` (90 s) is used."""
+    """The host does not show the process's age, so the tool estimates it.
+
+    The estimate is the uptime from the metrics plus a margin of 90 s (`SLACK_S`).
+    """
     # The fixture has just created these files, so they are within those 90 s.
     assert find_change(directory / "etc", pid=None, age_s=0.0).is_newer
     now = time.time()
@@ -170,7 +174,10 @@ def test_incomplete_response_is_a_problem_and_not_an_unchanged_file() -> None:
 
 
 def test_failed_if_newer_query_is_a_preflight_problem() -> None:
-    """The fake host fails every query. Without ``paths``, no change is looked up at all."""
+    """The fake host fails the query for changed files, so the preflight reports a problem.
+
+    The second host has no --if-newer ``paths``, so its preflight does not look for changes.
+    """
     jvm = Jvm(start_ms=0, uptime_ms=500_000, pid=77)
     host = Host(FakeShell(), "service kafka stop", "service kafka start", paths=["/etc/x"])
     readiness = host.preflight(jvm)
@@ -305,7 +312,11 @@ def test_skipped_checks_are_reported_once_for_all_hosts() -> None:
 
 
 def test_file_written_by_the_start_script_before_exec_is_not_a_change(tmp_path: Path) -> None:
-    """The node's age is taken from its second thread, which starts only after the exec."""
+    """A start script writes the properties file, and then execs the node under the same PID.
+
+    The file is therefore newer than the process. But the tool compares it with the start of the
+    process's second thread. That thread starts after the exec, so the file is treated as unchanged.
+    """
     file = tmp_path / "server.properties"
     threaded_program = (
         "import threading, time; threading.Thread(target=time.sleep, args=[600]).start()"

@@ -100,7 +100,10 @@ Error: A fatal exception has occurred. Program will exit."""
 def test_only_a_permanent_fatal_error_is_a_cause(
     text: str, source: str, expected_cause: str
 ) -> None:
-    """A cause is an error that another start cannot fix. A busy port or DNS failure may clear."""
+    """The tool reports an error as the cause of a failed start only if a retry would fail too.
+
+    A busy port or a DNS failure may be temporary, so neither is reported as the cause.
+    """
     errors = parse_log(log_response(text, source), since_s=3.0)
     assert errors.lines
     assert errors.cause == expected_cause
@@ -345,9 +348,10 @@ BOTH_DIRECTORIES = {"/data/a": (2, 3), "/data/b": (1, 3)}  # (loaded logs, total
 def test_loaded_logs_are_counted_per_log_directory(
     text: str, source: str, age_s: float, expected_counts: dict[str, tuple[int, int]]
 ) -> None:
-    """The recovery lines are stamped 09:00:03, and the host's clock reads 09:00:05.
+    """The recovery lines are stamped 09:00:03. They are 2 s old by the host's clock.
 
-    ``age_s`` is the age of the process. Each count is (loaded logs, total logs).
+    Lines from a file or a command are counted only if they are younger than the process
+    (``age_s``). Each count is (loaded logs, total logs).
     """
     assert parse_loaded(log_response(text, source), age_s) == expected_counts
 
@@ -420,9 +424,10 @@ def test_colour_codes_do_not_hide_an_error() -> None:
 
 
 def test_line_that_the_byte_limit_cuts_is_dropped(tmp_path: Path) -> None:
-    """The rest of the line may be a secret without its name.
+    """The script keeps only the last 48,000 bytes of the log. The cut falls inside a password.
 
-    Only the last 48,000 bytes are kept, so the cut falls inside the password.
+    Without "password=" before it, the rest of the password would not be masked. The script must
+    therefore drop the partial line.
     """
     (tmp_path / "log").write_text("password=" + "s" * 100 + "\n" + "x" * 47_950 + "\n")
     output = query_log("sh", command=f"cat {tmp_path}/log", since_s=10, owner="")

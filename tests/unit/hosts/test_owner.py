@@ -101,14 +101,22 @@ def owner_of(pid: int) -> str:
 def test_process_owner_is_the_user_who_started_it(
     installation: Installation, mode: int, user: int, expected_owner: str
 ) -> None:
-    """An owner is "UID GID GROUPS". ``mode`` is that of the program, which root owns."""
+    """``user`` starts a program that belongs to root and has the file mode ``mode``.
+
+    The script reports the process's real user as "UID GID GROUPS". Any user can start sudo, whose
+    real user is root. The script therefore treats such a setuid process as `nobody`.
+    """
     with installation.process(mode, user) as pid:
         assert owner_of(pid) == expected_owner, (oct(mode), user)
 
 
 @needs_root
 def test_root_of_a_container_is_not_root_of_its_host(tmp_path: Path) -> None:
-    """A chroot stands in for the container. Its root user is treated as `nobody`."""
+    """A chroot stands in for a container.
+
+    A container's root user could create symlinks to the host's files. The script therefore treats
+    that user as `nobody`.
+    """
     script = f"import os; os.chroot({str(tmp_path)!r}); print(flush=True); os.read(0, 1)"
     command = [sys.executable, "-c", script]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
@@ -122,7 +130,11 @@ def test_root_of_a_container_is_not_root_of_its_host(tmp_path: Path) -> None:
 def test_users_symlink_does_not_expose_files_of_the_ssh_user(
     installation: Installation, mode: int
 ) -> None:
-    """The node's own file has node.id=1. Root's private file has node.id=7 and `SECRET`."""
+    """The node's user replaces its files with symlinks to root's private files.
+
+    The SSH user is root, but no query may reveal those files. The node's own file contains
+    node.id=1. Root's file contains node.id=7 and `SECRET`.
+    """
     with installation.process(mode) as pid:
         assert "set node.id=1" in run_query("sh", "settings", pid)
         installation.link_to_secret("server.properties")
@@ -139,7 +151,7 @@ def test_users_symlink_does_not_expose_files_of_the_ssh_user(
     # "folder yes" would reveal the clean shutdown file in root's private directory.
     for private_text in ("node.id=7", SECRET, "folder yes", f"{installation.path}/data/"):
         assert private_text not in "".join(responses)
-    # The fake Java creates this file, so Java was never run on the private file.
+    # The fake Java creates this file when it runs. It must not have run on the private file.
     assert not (installation.path / "inherited").exists()
 
 
@@ -178,7 +190,10 @@ def test_users_program_inherits_nothing_from_the_ssh_login(
 def test_change_in_a_directory_unreadable_to_the_broker_is_detected(
     installation: Installation,
 ) -> None:
-    """The operator chose this path, so it is read with the permissions of the SSH user."""
+    """Only root can read the --if-newer directory, and the SSH user is root.
+
+    The operator chose this path, so the script reads it as the SSH user and not as the node's user.
+    """
     with installation.process() as pid:
         output = run_query("sh", "changes", pid, installation.root_only_directory)
     assert "newest" in output
@@ -204,8 +219,9 @@ def test_other_users_process_matches_only_if_root_controls_it(
 ) -> None:
     """A process that looks like Kafka runs as ``uid`` in ``cgroup``. The node ran as ``owner``.
 
-    Any user can start such a process. So `is_stranger` rejects it unless it belongs to the owner or
-    root, or root has put it into the node's unit or a container.
+    Any user can start such a process. The script accepts the process if it belongs to the node's
+    owner or to root. It also accepts a process that root has put into the node's unit or into a
+    container. `is_stranger` is true for any other process.
     """
     for unit, owner, should_reject in (
         ("kafka", "1000 1000", is_foreign),  # the node ran as uid 1000

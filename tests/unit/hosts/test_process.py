@@ -401,9 +401,9 @@ def test_default_pattern_matches_only_kafka_main_classes() -> None:
 
 
 def test_found_process_has_an_identity_and_an_age() -> None:
-    """In the sample output, PID 812 started at tick 300000, 2000 s before the time 1764036000.
+    """The sample host's clock reads 1764036000 s. PID 812 started 2000 s earlier, at tick 300000.
 
-    The sample unit has NRestarts=2, and systemd recorded its start 150 ms after the process's.
+    The sample unit has NRestarts=2. Its recorded start is 150 ms later than that of the process.
     """
     result = choose(query_output(RUNNING_UNIT, KAFKA_JVM), BY_UNIT)
     assert result.jvm == Jvm(
@@ -623,7 +623,10 @@ def test_only_the_exact_placeholders_of_a_command_are_replaced() -> None:
 
 
 def test_a_node_has_its_own_commands_and_pattern() -> None:
-    """`NODE` is the dedicated controller 7 on n7.example.org. Node 8 is also a broker."""
+    """`NODE` is the dedicated controller 7 on n7.example.org, so it gets the controller's command.
+
+    Node 8 is both a broker and a controller, so it gets the ordinary commands.
+    """
     argv = ["--bootstrap-server=n1:9092", "--start-command=start", "--stop-command=stop"]
     argv += ["--controller-stop-command=stop c{id}"]
     argv += ["--process-pattern=/{host}/broker-{id}[.]properties a{2}"]
@@ -689,10 +692,11 @@ OTHER_ADDRESS = ["node.id=1", "listeners=PLAINTEXT://n1-logs:9092"]
 def test_commands_for_another_clusters_node_with_the_same_id_are_refused(
     jvm: Jvm | None, unit_settings: list[str], neighbour_settings: list[str], is_refused: bool
 ) -> None:
-    """Two clusters have a node 1 on this host: PID 812 in the commands' unit, and PID 900.
+    """Two clusters each have a node 1 on this host. The commands target PID 812, and not PID 900.
 
-    The commands are refused if our node is PID 900. The PID in the metrics (``jvm``) decides that.
-    Without metrics, our node's listener n1:9092 does, which only `OWN_LISTENERS` has.
+    The tool refuses the commands if our node is PID 900. It identifies our node by the PID in the
+    metrics (``jvm``). Without metrics, it looks for our node's listener, n1:9092. Only
+    `OWN_LISTENERS` contains that listener.
     """
     neighbour = java_lines(
         900, group="/system.slice/kafka-logs.service", settings=neighbour_settings
@@ -763,10 +767,10 @@ def test_a_stop_command_for_another_node_is_refused_if_the_node_runs_in_docker(
 
 
 def test_a_unit_may_run_another_node_if_both_commands_are_for_it() -> None:
-    """Both commands name a unit that runs a controller (PID 812). Broker 1 (PID 900) is outside.
+    """Both commands name a unit that runs a controller (PID 812).
 
-    That unit may stop and start both nodes, so `check_node` accepts the commands and returns the
-    process unchanged.
+    Broker 1 (PID 900) runs outside that unit, but the unit may still stop and start both nodes.
+    `check_node` refuses only commands that are certainly wrong, so it returns the result unchanged.
     """
     output = query_output(
         RUNNING_UNIT,
@@ -799,7 +803,10 @@ def test_jsvc_child_jvm_is_not_treated_as_another_node() -> None:
 
 
 def test_neighbour_ids_and_shutdown_state_are_detected() -> None:
-    """`CONTROLLER_JVM` is node 101. The broker is stopping too, but is not its own neighbour."""
+    """Neighbours are the other nodes on broker 1's host. `CONTROLLER_JVM` is node 101.
+
+    Broker 1 is stopping in both cases. Only a stopping neighbour may set ``is_neighbour_stopping``.
+    """
     broker = java_lines(812, settings=BROKER_SETTINGS, stopping="yes")
     running_node = CONTROLLER_JVM
     stopping_node = java_lines(901, settings=["node.id=102"], stopping="yes")
@@ -830,10 +837,11 @@ def test_neighbour_ids_and_shutdown_state_are_detected() -> None:
 def test_start_command_for_an_inactive_unit_is_refused_if_the_node_runs_in_another(
     stop_unit: str, group: str, start_unit: list[str], is_refused: bool
 ) -> None:
-    """The metrics report PID 812, which runs in ``group``. The start command names kafka.service.
+    """The node (PID 812) runs in the cgroup ``group``. The start command names kafka.service.
 
-    The commands are refused if the node runs in the stop command's unit while kafka.service
-    (``start_unit``) is inactive. The start would then not bring back what was stopped.
+    ``start_unit`` is the state of kafka.service. The tool refuses the commands if that unit is
+    inactive and the node runs in the stop command's unit. The start command would then start a
+    different unit from the one that was stopped.
     """
     jvm = Jvm(start_ms=0, uptime_ms=2_000_000, pid=812)
     commands = (f"systemctl stop {stop_unit}", "systemctl start kafka")
@@ -849,10 +857,10 @@ def test_start_command_for_an_inactive_unit_is_refused_if_the_node_runs_in_anoth
 
 
 def test_process_of_the_stop_unit_is_not_assumed_to_be_the_node() -> None:
-    """The stop command's unit runs PID 900, and the start command's unit is inactive.
+    """The stop command's unit runs PID 900. The start command's unit is inactive.
 
-    There are either no metrics (None), or they report PID 812. Neither shows that PID 900 is broker
-    1, so the description must not claim that.
+    The metrics are either missing (None) or report PID 812. Nothing shows that PID 900 is the
+    broker, so the description must not call it the broker's process.
     """
     _, shell = broker_host(query_output(INACTIVE_UNIT, JVM_IN_CONTROLLER_UNIT))
     shell.responses[query_script("process", 812)] = (0, stat_output(pid=812))
@@ -875,7 +883,11 @@ def test_process_of_the_stop_unit_is_not_assumed_to_be_the_node() -> None:
 def test_restart_command_is_repeated_only_if_the_process_is_visible(
     start: str, output: str, may_repeat: bool
 ) -> None:
-    """A hidden process may be recovering its logs, and a second restart would interrupt that."""
+    """If the host hides the process, the tool cannot tell whether the node is recovering its logs.
+
+    A second `restart` would interrupt that recovery, so the tool does not repeat it. A second
+    `start` is harmless.
+    """
     host, _ = broker_host(output, start)
     host.preflight(jvm=None)
     assert host.may_repeat_start is may_repeat
@@ -893,7 +905,7 @@ def test_process_that_exited_since_the_preflight_is_detected() -> None:
     assert not host.has_fewer_lookalikes()
     assert host.machine == (BOOT_ID, "")
 
-    # PID 900 exits, which is reported until the next count.
+    # PID 900 exits. The host reports fewer lookalikes until it counts them again.
     shell.responses = dict.fromkeys(responses, (0, query_output(KAFKA_JVM)))
     assert host.has_fewer_lookalikes()
 
@@ -910,7 +922,11 @@ def test_process_that_exited_since_the_preflight_is_detected() -> None:
 
 
 def test_only_the_exit_of_a_neighbour_reduces_the_lookalikes() -> None:
-    """Lookalikes are processes that look like Kafka: here, the node and a controller."""
+    """Lookalikes are processes that look like Kafka. This host has the node and a controller.
+
+    `has_fewer_lookalikes` checks whether another node has gone down, so it ignores the node's own
+    exit.
+    """
     host, shell = broker_host(query_output(RUNNING_UNIT, KAFKA_JVM, JVM_IN_CONTROLLER_UNIT))
     host.preflight(jvm=None)
     for output_parts, has_fewer in (
@@ -983,7 +999,10 @@ TimeoutStopUSec=1min 30s"""
 def test_unit_properties_are_read_without_command_arguments(
     query: tuple[str, ...], tmp_path: Path
 ) -> None:
-    """The expected values come from `SYSTEMCTL_OUTPUT`, whose ExecStart has -Dpassword=hunter2."""
+    """The fake systemctl prints `SYSTEMCTL_OUTPUT`, whose ExecStart contains -Dpassword=hunter2.
+
+    The response must report the unit's properties and its program, but not that argument.
+    """
     program = tmp_path / "systemctl"
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as main:
         program.write_text(
@@ -1017,7 +1036,8 @@ def test_version_comes_from_the_libs_directory_until_it_changes(tmp_path: Path) 
     changed_at = int(libs.stat().st_ctime)
     assert output_lines == [f"version 8.1.0 {changed_at}", "version 8.1.0"]
 
-    # If the directory changed after the process started (2**40), the running version is unknown.
+    # The directory changed long before the process started (Unix time 1), or long after (2**40).
+    # A later change may be an upgrade, so the running version is then unknown.
     for changed_s, version in ((1, "8.1.0"), (2**40, "")):
         result = choose(
             query_output(unit_lines(), [*KAFKA_JVM, f"version 8.1.0 {changed_s}"]), BY_UNIT
@@ -1040,7 +1060,7 @@ NAMED_THREAD_PROGRAM = """
 
 
 class Node(NamedTuple):
-    """A process that is named java: its class, and the properties file on its command line."""
+    """A process named java, with the main class and the properties file of its command line."""
 
     main_class: str
     file: Path
@@ -1126,10 +1146,10 @@ TERMINATING = f"[1] INFO Terminating process due to signal SIGTERM {HANDLER}"
 def test_controlled_shutdown_is_detected_in_every_shell(
     shell: str, thread_or_log: str, is_stopping: bool | None, tmp_path: Path
 ) -> None:
-    """A signal handler thread or Kafka's shutdown thread shows that the JVM is stopping.
+    """A JVM is stopping if it has a signal handler thread or Kafka's shutdown thread.
 
-    "Signal Dispatch" alone shows that the JVM names its threads and is not stopping. None means
-    that the state is unknown.
+    A JVM that names its threads always has a "Signal Dispatch" thread. If the tool sees only that
+    name, the JVM is not stopping. If it sees none of these names, the result is None (unknown).
     """
     main_class = f"my.Kafka{os.getpid()}"
     program = tmp_path / "java"

@@ -90,12 +90,19 @@ def test_last_matching_entry_decides_whether_a_password_is_needed(
     ],
 )
 def test_password_need_is_unknown_for_an_entry_only_sudo_can_evaluate(last_entry: str) -> None:
-    """`ALLOW_ALL` needs a password, and ``last_entry`` may or may not override it for `STOP`."""
+    """The first entry, `ALLOW_ALL`, needs a password. In sudoers, the last matching entry wins.
+
+    The tool cannot tell whether ``last_entry`` matches the stop command, so the result is unknown.
+    """
     assert needs_password(ALLOW_ALL + last_entry) is UNKNOWN
 
 
 def test_argument_wildcard_is_inconclusive_with_old_sudo_rs() -> None:
-    """sudo-rs lists no Defaults. Before 0.2.13, it asks for a password despite a wildcard rule."""
+    """The tool trusts a `*` in a rule's arguments only if this sudo treats it as a wildcard.
+
+    The original sudo always does. sudo-rs does so since 0.2.13, and only if `*` is the whole last
+    argument. A listing without a version or a Defaults section may come from an old sudo-rs.
+    """
     start = "/usr/sbin/service kafka start"
     partial_wildcard = ALLOW_ALL + nopasswd_entry("/usr/sbin/service kafka st*")
     exact_command = ALLOW_ALL + nopasswd_entry(start)
@@ -122,7 +129,11 @@ def test_argument_wildcard_is_inconclusive_with_old_sudo_rs() -> None:
 
 
 def test_ambiguous_entries_decide_only_if_they_agree() -> None:
-    """A regular expression is ambiguous, because the tool does not evaluate it."""
+    """The tool does not evaluate regular expressions, so it cannot tell if such an entry matches.
+
+    The result is still certain if all entries that could be the last match agree about the
+    password.
+    """
     # The first two listings have entries that agree. In the third, a final exact match decides.
     assert needs_password(ALLOW_ALL + entry("^/usr/sbin/service .*$")) is PASSWORD
     assert (
@@ -160,7 +171,11 @@ def test_ldap_sssd_and_included_entries_are_recognised(source: str) -> None:
 
 
 def test_password_need_is_unknown_if_defaults_override_the_entries() -> None:
-    """``is_validated`` means that `sudo -v` succeeded without a password, which settles it."""
+    """These Defaults settings change what the entries mean, so the listing gives no clear result.
+
+    ``is_validated`` means that `sudo -v` succeeded without a password. The tool then concludes that
+    no entry needs a password.
+    """
     command_defaults = "Runas and Command-specific defaults for me:\n    Defaults!ALL !authenticate"
     for defaults in (", !authenticate", ", runas_default=kafka", f"\n\n{command_defaults}"):
         assert needs_password(ALLOW_ALL, defaults=defaults) is UNKNOWN
@@ -170,7 +185,8 @@ def test_password_need_is_unknown_if_defaults_override_the_entries() -> None:
 def test_passwordless_validation_decides_unless_verifypw_is_changed() -> None:
     """``is_validated`` means that `sudo -v` succeeded without a password.
 
-    With the default verifypw, that proves that no entry needs a password.
+    By default, that happens only if no entry needs a password. The sudoers option verifypw changes
+    this rule. If it is set, the tool ignores the validation and relies on the listing.
     """
     for entries, defaults, expected in (
         (ALLOW_ALL, "", NO_PASSWORD),

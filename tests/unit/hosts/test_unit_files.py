@@ -47,8 +47,9 @@ def test_only_its_own_files_make_a_unit_outdated(
 ) -> None:
     """The fake systemctl always reports NeedDaemonReload=yes for kafka.service.
 
-    If that flag is set for all units, the unit's files are compared with the time of the last
-    reload, which run/systemd-units-load records.
+    systemd may set that flag for all units at once (``global_reload_flag``). The flag then says
+    nothing about Kafka, so the script checks whether Kafka's unit files changed after the last
+    reload. The timestamp of run/systemd-units-load is the time of that reload.
     """
     write_file(
         tmp_path / "systemctl", FAKE_SYSTEMCTL.format(is_global=global_reload_flag, root=tmp_path)

@@ -135,7 +135,11 @@ def test_disconnect_before_the_banner_is_retried_once() -> None:
 
 @pytest.mark.parametrize("banner", [b"", b"SSH-2.0-x\r\n"], ids=["timeout", "disconnect"])
 def test_timeout_or_disconnect_after_the_banner_is_not_retried(banner: bytes) -> None:
-    """A retry could send a wrong password again and lock the account."""
+    """The server either stays silent, or sends its banner and disconnects.
+
+    The tool must not retry in either case. A retry could repeat a wrong password and lock the
+    account.
+    """
     client_banners: list[bytes] = []
 
     def serve(connection: socket.socket) -> None:
@@ -214,9 +218,10 @@ def test_login_requires_a_trusted_host_key(
 
 
 def test_verifiable_host_key_types_are_preferred() -> None:
-    """A server presents the first of the client's key types that it has.
+    """A server presents the first key type in the client's list for which it has a key.
 
-    Before version 5.0, paramiko also offers ssh-rsa, which uses SHA-1.
+    The client therefore lists the types that it can verify first. Certificates lead the list if a
+    CA is known. The client requests no certificate of the type ssh-rsa, which uses SHA-1.
     """
     # rsa-sha2-512 moves to the front, because the known host key is an RSA key.
     plain_types = ("rsa-sha2-512", "ssh-ed25519", "ssh-rsa")
@@ -279,9 +284,10 @@ def test_concurrent_logins_to_one_host_are_limited() -> None:
 def test_login_waits_for_a_free_slot_until_the_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """All login slots of a host are taken. A login waits for one for ``patience`` seconds.
+    """The tool limits concurrent logins to a host, and all slots are taken.
 
-    `take` returns ``release_slot`` if it got a slot, and another function if it gave up.
+    `take` waits for a free slot, and returns the function that releases it. If no login succeeds
+    for ``patience`` seconds, `take` gives up and returns a function that does nothing.
     """
     monkeypatch.setattr(time, "monotonic", lambda: 0.0)
     slots = Turns()

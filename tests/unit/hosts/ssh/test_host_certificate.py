@@ -168,7 +168,10 @@ VALID_CERTIFICATE = make_certificate(valid_after=0, valid_before=2**40)
 def test_certificate_with_a_revoked_key_or_ca_is_rejected(
     tmp_path: Path, revoked_key: Any, expected_code: str
 ) -> None:
-    """`CA_KEY` has certified `HOST_KEY`. Without that CA, nothing vouches for the host key."""
+    """The host presents `HOST_KEY` with a certificate that `CA_KEY` has signed.
+
+    known_hosts lists only the CA. If the CA is revoked, the host key is therefore unknown.
+    """
     (tmp_path / "revoked").write_text(public_key_line(revoked_key))
     error = verification_error(
         tmp_path, TRUSTED_CA_LINE, VALID_CERTIFICATE, revoked_keys=tmp_path / "revoked"

@@ -158,7 +158,11 @@ def test_password_is_tried_with_the_allowed_methods(
     ],
 )
 def test_a_wrong_password_is_tried_once(server_methods, expected_methods, expected_message) -> None:
-    """A second method is tried only if the server rejects the first method, not the password."""
+    """If the server rejects the password, the tool does not try it with another method.
+
+    In the second case, the server refuses the `password` method without checking the password. The
+    tool then falls back to keyboard-interactive.
+    """
     transport = FakeTransport(*server_methods, correct_password="another")
     assert login_error(transport, make_target(), Passwords(ssh=Secret(SECRET))) == expected_message
     assert transport.attempts == [(method, SECRET) for method in expected_methods]
@@ -185,7 +189,11 @@ def test_password_is_not_sent_as_the_second_factor() -> None:
 def test_a_password_goes_to_all_hosts_only_after_one_has_accepted_it(
     correct_password: str, expected_attempts: int, expected_withheld: int
 ) -> None:
-    """A directory service locks the account after a few failed attempts."""
+    """Nine logins start at once. Nine attempts with a wrong password could lock the account.
+
+    The tool therefore tries the password on one host first. The other eight hosts get it only if
+    that host accepts it.
+    """
     host_count = 9
     first_attempt_done = threading.Event()
     remaining_logins = threading.Barrier(host_count - 1, timeout=10)
@@ -351,7 +359,10 @@ def test_private_key_with_open_permissions_is_rejected(tmp_path: Path, mode) -> 
 def test_permission_check_skips_public_keys_and_other_users_keys(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """ssh accepts these files too. In a container, a mounted key may be owned by root."""
+    """The tool rejects a world-readable key file only if it is the user's own private key.
+
+    ssh applies the same rule. In a container, for example, a mounted key may belong to root.
+    """
     key = write_key(tmp_path / "key", mode=0o644)
     public_key_file = tmp_path / "key.pub"
     public_key_file.write_bytes(public_line("ed25519"))

@@ -248,7 +248,10 @@ def test_query_retries_the_login_10_s_after_a_refusal() -> None:
 
 
 def test_start_reconnects_if_all_kept_connections_broke(host: FakeHost) -> None:
-    """One broken connection makes the host discard both, so the start needs a third login."""
+    """Two logins open two connections. One connection breaks before the start command is sent.
+
+    The tool then discards both connections, and logs in a third time to send the start.
+    """
     host.keep_open(count=2)
     host.breaks_before_send = True
 
@@ -285,7 +288,11 @@ def test_query_timeout_keeps_connections_and_start_uses_an_idle_one(
 
 
 def test_connection_is_closed_after_its_command_times_out(host: FakeHost) -> None:
-    """`close` leaves a busy connection open, so the connection must be closed later."""
+    """The host is closed while a command is still running.
+
+    `close` leaves that command's connection open. The connection must close when the command times
+    out.
+    """
     slow_command = start_slow_command(host)
     host.close()
     host.times_out = True
@@ -448,7 +455,11 @@ def test_command_is_not_sent_if_a_blocker_appears() -> None:
 def test_output_after_the_command_exits_is_read_only_briefly(
     monkeypatch: pytest.MonkeyPatch, keeps_printing: bool, grace_s: float, drain_s: float
 ) -> None:
-    """The channel never reaches EOF, so the call returns only if the one finite limit works."""
+    """The command has exited, but a child process keeps the channel open forever.
+
+    Two time limits can end the reading. Each case disables one limit, so the test hangs if the
+    other limit does not work.
+    """
     monkeypatch.setattr(client, "GRACE_S", grace_s)
     monkeypatch.setattr(client, "DRAIN_S", drain_s)
     exit_code, *_ = client._read_until_exit(EndlessOutputChannel(keeps_printing), deadline=math.inf)
@@ -589,6 +600,7 @@ def test_shell_startup_output_is_ignored(raw_output, expected_output) -> None:
 
 
 def test_partial_first_line_of_truncated_output_is_dropped() -> None:
+    """The tool keeps only the last `TAIL` bytes, so output of that size may begin in mid-line."""
     assert _own_output(stdout=b"x" * TAIL + b"\nend", stderr=b"") == ("end", "")
 
 

@@ -177,7 +177,11 @@ def test_missing_ssh_binary_gets_a_warning_and_a_fallback(home_with_and_without_
 
 @needs_ssh
 def test_paths_that_ssh_leaves_unexpanded_are_expanded(home: Home) -> None:
-    """The fixture sets KEYS=/keys. %n is the host, n1, and %j is empty without a jump host."""
+    """The tool expands the variables and tokens that remain in the output of `ssh -G`.
+
+    The fixture sets KEYS=/keys. %n is the host name, n1. %% is a percent sign. %j is the jump host,
+    which is empty here.
+    """
     (home.directory / "revoked").touch()
     target = home.resolve(
         'IdentityFile "${KEYS}/a b"\nIdentityFile none\nCertificateFile ~/%n-%%%j\n'
@@ -192,9 +196,9 @@ def test_paths_that_ssh_leaves_unexpanded_are_expanded(home: Home) -> None:
 
 @needs_ssh
 def test_paths_are_not_expanded_twice(home: Home) -> None:
-    """ "%%" is an escaped "%". Expanding it twice would treat the resulting "%b" as a token.
+    """In the configuration, "%%" stands for "%". A second expansion would fail on the token "%b".
 
-    Both results are correct, because OpenSSH 9.6 expands this path and 9.2 does not.
+    OpenSSH 9.6 expands this path, and OpenSSH 9.2 does not. The test accepts both results.
     """
     assert str(home.resolve("RevokedHostKeys /a%%b").revoked_keys) in ("/a%b", "/a%%b")
 
@@ -346,7 +350,10 @@ def test_manual_ssh_command_is_quoted_and_has_the_same_options(home: Home) -> No
 
 @needs_ssh
 def test_manual_ssh_command_names_the_files_of_an_overridden_home(home: Home) -> None:
-    """Some cron jobs override $HOME, but ssh ignores that variable."""
+    """Some cron jobs override $HOME. The tool honours that variable, but ssh ignores it.
+
+    The ssh command that the tool shows to the operator must therefore name the files explicitly.
+    """
     home.write("", name="id_rsa")
     target = home.resolve("Port 7\nUser you")
     argv = shlex.split(target.typed())
@@ -367,10 +374,10 @@ def test_manual_ssh_command_names_the_files_of_an_overridden_home(home: Home) ->
 
 @needs_ssh
 def test_file_in_an_overridden_home_is_used_if_it_exists(home: Home) -> None:
-    """$HOME is overridden, and two configured files are under the passwd entry's home directory.
+    """$HOME differs from the home directory in the passwd entry. ssh expands ~ to the passwd home.
 
-    That is what ssh expands ~ to. The file that exists under $HOME is taken from there, and the
-    other path stays as it is.
+    For each path under the passwd home, the tool looks for the same file under $HOME. It uses that
+    file if it exists. Otherwise, it keeps the original path.
     """
     existing_file = home.write("", name="there")
     account_ssh = Path(ACCOUNT.pw_dir, ".ssh")
@@ -396,7 +403,11 @@ def test_overridden_home_without_ssh_files_is_ignored(tmp_path: Path) -> None:
 
 
 def test_symlink_to_the_default_home_is_not_treated_as_an_override(tmp_path: Path) -> None:
-    """An override would add -F, which makes ssh skip /etc/ssh/ssh_config."""
+    """$HOME is a symlink to the home directory in the passwd entry, so ssh needs no options.
+
+    For a different home directory, the tool would add -F. That option makes ssh skip
+    /etc/ssh/ssh_config.
+    """
     link = tmp_path / "home"
     link.symlink_to(ACCOUNT.pw_dir)
     assert SshConfig({"HOME": str(link)}).host("n1").typed() == "ssh n1"

@@ -19,7 +19,10 @@ def parse_tls_listeners(headings, properties, hidden=()):
 
 
 def test_addresses_and_advertised_names_come_from_the_settings():
-    """The helper makes BROKERS the inter-broker listener and CONTROLLER the controller's."""
+    """The helper sets BROKERS as the inter-broker listener and CONTROLLER as the controller one.
+
+    Both are therefore internal. BROKERS has no advertised name, so its bound address is used.
+    """
     properties = {
         "listeners": "clients://:9094,BROKERS://[::1]:9092",
         "advertised.listeners": "CLIENTS://kafka1:443",
@@ -45,7 +48,10 @@ def test_controller_is_verified_by_its_name_in_the_quorum():
 
 
 def test_advertised_name_from_a_provider_is_not_replaced_by_the_bound_address():
-    """A ``hidden`` setting comes from a config provider, so its value is unknown."""
+    """advertised.listeners comes from a config provider, so the tool cannot see its value.
+
+    The advertised host must stay empty (unknown). It must not fall back to 127.0.0.1.
+    """
     properties = {"listeners": "A://127.0.0.1:9094"}
     (listener,) = parse_tls_listeners(["A server"], properties, hidden=["advertised.listeners"])
     assert listener.advertised_host == ""

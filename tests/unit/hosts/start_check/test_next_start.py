@@ -296,10 +296,10 @@ def test_missing_file_is_refused_if_the_start_command_cannot_generate_it(host, s
 def test_next_start_may_read_another_file_if_the_unit_names_none(
     host, command, running_file, is_same_at_next_start
 ):
-    """The unit's command does not show its properties file, so the running process's is checked.
+    """The unit does not show its properties file, so the tool checks the file that Kafka now uses.
 
-    The host has two releases, and the next start may use the other one. ``is_path_certain`` must be
-    true only if that start would still read the same path.
+    The host has two releases, and the next start may switch to the other release.
+    ``is_path_certain`` is true only if such a switch would not change the file's path.
     """
     (host.directory / "a.properties").write_text("a")
     host.start_old_release(file=running_file)

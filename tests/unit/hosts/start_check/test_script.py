@@ -123,8 +123,8 @@ PRINT_ARGUMENTS_SCRIPT = '#!/bin/sh\ncat > /dev/null\necho "check_arguments $*"\
 def test_login_that_cannot_switch_user_runs_only_root_owned_programs() -> None:
     """The node runs as root, and the check runs as an ordinary user.
 
-    The check loads only Kafka's libs directory, without own.jar, and only if nobody but root can
-    change that directory.
+    The check loads only Kafka's libs directory, and leaves out own.jar. If users other than root
+    can change that directory, the check is skipped.
     """
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name).resolve()
@@ -199,7 +199,10 @@ def test_java_runs_in_the_nodes_working_directory_if_that_exists(
 
 
 def test_another_java_is_used_if_an_update_removed_the_running_one(node: FakeNode) -> None:
-    """No check is skipped, which shows that the Java on the PATH has run."""
+    """The node's Java has been deleted, so the script falls back to the Java on the PATH.
+
+    Without that fallback, the result would list the configuration as unchecked.
+    """
     java = install_new_java(node.directory)
     node.java.unlink()
     output = run_query(
@@ -269,7 +272,10 @@ def test_incomplete_output_is_unchecked(node: FakeNode, output: str) -> None:
 
 
 def test_output_of_the_nodes_program_cannot_add_other_keys(node: FakeNode) -> None:
-    """Only the script may report `needs_java`, which would mark the node as unchecked."""
+    """The node's Java prints a `needs_java` line, which only the shell script may report.
+
+    That line would mark the node as unchecked, so the script must filter it out.
+    """
     assert not node.check(f"needs_java /a\n{PASSING_OUTPUT}").unchecked
 
 
@@ -304,8 +310,8 @@ def test_check_is_repeated_only_after_a_change(node: FakeNode) -> None:
 def test_rejected_key_store_is_checked_again_although_no_file_changed(node: FakeNode) -> None:
     """The first check rejects the key store of listener A, with the message "no".
 
-    The second check must run Java again instead of reusing that result. The fix may be a new file,
-    which the comparison of known files would miss.
+    The tool normally reuses a result if no known file has changed. But the operator may fix a key
+    store by adding a new file. The second check must therefore run Java again.
     """
     rejected_result = node.check(
         "check_begun\ncheck_listener A server\ncheck_rejection no\ncheck_finished"
@@ -372,7 +378,10 @@ def test_start_script_may_prepare_a_new_directory(node: FakeNode, unit: str) -> 
 
 
 def test_file_unreadable_to_another_user_is_reported_as_denied() -> None:
-    """The file lists the log directories, so their check is denied along with the settings."""
+    """The SSH user may not read the properties file, so the settings cannot be checked.
+
+    That file names the log directories, so their check is also reported as denied.
+    """
     response = "lacks_access yes\nunchecked its properties file cannot be read\nend"
     result = judge_configuration(response, Configuration())
 
@@ -499,7 +508,11 @@ def test_an_edited_kafka_server_start_may_choose_a_newer_java(node: FakeNode) ->
 
 
 def test_a_java_that_another_user_can_change_is_not_tried(node: FakeNode) -> None:
-    """That Java would run as the node's user, which may be root, and read the node's secrets."""
+    """The running Java is too old. A newer Java is installed in a world-writable directory.
+
+    Any user could replace that program and gain the permissions of the node's user. The check must
+    not run it, and so reports that Java is too old.
+    """
     java = install_new_java(node.directory)
     write_script(java, f"touch {node.directory}/ran")
     java.parent.chmod(0o777)
