@@ -53,14 +53,14 @@ class ClientWatchHarness:
             for broker_id in self.watch.holds:
                 self.alert_times.setdefault((HOLD, broker_id), self.cluster.now)
             if self.cluster.now >= time_s:
-                for stall in self.watch.weak_stalls:  # a roll warns at the end of a streak
+                for stall in self.watch.weak_stalls:  # a roll warns after its last health check
                     self.alert_times.setdefault((WARNING, stall.broker_id), self.cluster.now)
                 return
             self.run_until(self.cluster.now + 10)
 
     @property
     def holds(self):
-        """The stalled topics or groups of each current hold, with the broker that is blamed."""
+        """Return (stalled topics or groups, blamed broker id) for each hold on the next stop."""
         return [(stall.names, stall.broker_id) for stall in self.watch.holds.values()]
 
     @property
@@ -188,6 +188,10 @@ def test_hold_outlasts_a_full_producer_buffer_and_an_abort_marker():
 
 
 def test_hold_ends_when_the_clients_come_back():
+    """Broker 1 locks out its clients, so the roll is held (no further broker is stopped).
+
+    The lockout then ends. The next check sees writes through broker 1, which ends the hold.
+    """
     harness = ClientWatchHarness([Keyed("orders")], [Group("billing", "orders")])
     harness.restart(broker_id=1, locks_out_clients=True)
     assert harness.alerts == {(HOLD, 1)}
@@ -200,7 +204,11 @@ def test_hold_ends_when_the_clients_come_back():
 
 
 def test_hold_does_not_end_when_leadership_moves_away():
-    """Writes resume on other leaders, which does not show that clients can reach broker 1."""
+    """Broker 1 locks out its clients, so the roll is held. Broker 1 then loses its leadership.
+
+    The writes resume on other brokers. A hold ends only when clients reach the blamed broker again,
+    so the roll stays held.
+    """
     harness = ClientWatchHarness([Keyed("orders")])
     harness.restart(broker_id=1, locks_out_clients=True)
     harness.cluster.not_leading = {1}
@@ -314,6 +322,11 @@ def test_a_good_roll_gets_no_warning(producers, groups):
     ],
 )
 def test_one_application_that_stops_only_warns(producers, groups):
+    """One topic or one consumer group goes silent on broker 1, while other traffic continues.
+
+    A single application may stop for its own reasons, so the watch only warns. A `Sticky` producer
+    writes only to partition ``number``, and ``moves`` maps a time to its next partition.
+    """
     harness = ClientWatchHarness(producers, groups)
     harness.restart(broker_id=1)
 
@@ -342,7 +355,11 @@ def test_many_slow_producers_without_keys_do_not_hold_the_roll(seed):
 
 
 def test_the_baseline_follows_the_traffic_through_the_roll():
-    """During the wait after broker 1's restart, "clicks" ends and "orders" becomes steady."""
+    """After broker 1's restart, the writes to "clicks" end and those to "orders" become steady.
+
+    The baseline is the steady traffic that must survive the next restart. The renewed baseline
+    includes "orders", so the roll is held when broker 2 locks out that topic's producer.
+    """
     finishing_job = Keyed("clicks", runs=active_until(time_s=200))
     harness = ClientWatchHarness(
         [finishing_job, Keyed("orders", runs=lambda now: now > 120), *unaffected_producers("logs")]
@@ -364,6 +381,7 @@ def test_offsets_that_cannot_be_read_are_not_treated_as_stopped():
 
 
 def test_a_deleted_topic_is_forgotten():
+    """The topic "orders" is deleted, so its traffic ends. That must not look like a lockout."""
     harness = ClientWatchHarness([Keyed("orders")], [Group("billing", "orders")])
     del harness.cluster.topics["orders"]
     harness.restart(broker_id=1)
@@ -385,6 +403,10 @@ def test_ignored_and_internal_names_are_not_watched():
 
 
 def test_without_describe_on_a_group_the_writes_are_still_watched():
+    """The tool lacks the Describe permission on the only consumer group, so it skips the group.
+
+    It still sees that the writes to "orders" stop on broker 1, and holds the roll.
+    """
     harness = ClientWatchHarness([Keyed("orders")], [Group("billing", "orders", is_denied=True)])
     assert harness.baseline.groups == 0
     assert harness.baseline.denied_groups == 1
@@ -407,6 +429,11 @@ def test_rewound_group_is_reported_and_does_not_hold_the_roll():
 
 
 def test_a_lockout_is_found_in_a_sample_of_a_large_cluster():
+    """A cluster of 70 brokers is too large to watch in full, so the watch samples partitions.
+
+    The sample covers the brokers that were just restarted or are next. Broker 1 restarts normally.
+    Broker 2 locks out its clients, so the roll is held (no further broker is stopped).
+    """
     topics = {f"topic{number}": 70 for number in range(50)}
     harness = ClientWatchHarness([Keyed("topic7"), Keyed("topic30")], topics=topics, brokers=70)
     assert harness.baseline.is_sampled
@@ -463,6 +490,11 @@ def test_an_abort_marker_on_a_slow_topic_does_not_prove_that_clients_are_back():
 
 
 def test_jobs_that_end_during_a_long_catch_up_are_not_blamed_on_the_election():
+    """Two producers and a consumer group finish at 600 s. Broker 1 becomes a leader at 1,000 s.
+
+    The watch blames a broker only for traffic that stops around the time when it becomes a leader.
+    These jobs finished much earlier, so they cause no alert.
+    """
     jobs = [Keyed(topic, runs=active_until(time_s=600)) for topic in ("clicks", "logs")]
     harness = ClientWatchHarness(
         [Keyed("orders"), *jobs], [Group("billing", "orders", runs=active_until(time_s=600))]
@@ -476,6 +508,11 @@ def test_jobs_that_end_during_a_long_catch_up_are_not_blamed_on_the_election():
 
 
 def test_a_consumer_lockout_is_found_although_the_broker_led_a_partition_before_the_election():
+    """Broker 1 leads "tiny" early. At 300 s, it takes over "orders" and locks out two groups.
+
+    The watch blames a broker if a group stops committing when that broker takes over the group's
+    partitions. The groups do not read "tiny", so the earlier takeover must not hide the lockout.
+    """
     harness = ClientWatchHarness(unaffected_producers("orders"), two_groups())
     # Broker 1 leads the topic "tiny" throughout, even before the election.
     default_leader_of = harness.cluster.leader_of
@@ -511,10 +548,11 @@ def test_a_broker_that_lists_no_topics_yet_does_not_erase_the_baseline():
 
 
 def test_the_last_check_before_a_stop_reads_the_offsets_after_an_election():
-    """Leaders are elected 1 s before the last health check that precedes the next stop.
+    """An election makes broker 1 a leader again, 1 s after the watch has read the offsets.
 
-    The offsets were just read, but ``is_last_chance`` forces another read. It finds broker 1
-    leading with no writes seen there yet. Such an "undecided" stall delays the next stop.
+    The watch would normally not read again so soon. It makes an exception after an election if this
+    is the last check before the next stop (``is_last_chance``). That read shows no writes through
+    broker 1 yet. The watch calls this an "undecided" stall, which delays the next stop.
     """
     harness = ClientWatchHarness([Keyed("orders")])
     harness.restart_without_election(broker_ids=[1])
@@ -528,7 +566,11 @@ def test_the_last_check_before_a_stop_reads_the_offsets_after_an_election():
 
 
 def test_a_large_batch_is_judged_by_the_brokers_whose_baseline_was_learned():
-    """A cluster of 70 brokers is only sampled. Broker 4 is in the sampled part of the batch."""
+    """Brokers 1 to 20 of 70 restart as one batch, and broker 4 then locks out its clients.
+
+    In such a large cluster, the watch learns the usual traffic (the baseline) of the batch's first
+    four brokers. It must watch the same four after the restart, so it detects the lockout.
+    """
     topics = {f"topic{number}": 70 for number in range(50)}
     harness = ClientWatchHarness(
         [Keyed("topic7"), Keyed("topic30")], topics=topics, brokers=70, batch_size=20
@@ -543,9 +585,10 @@ def test_a_large_batch_is_judged_by_the_brokers_whose_baseline_was_learned():
 
 
 def test_a_job_with_two_of_many_topics_may_end_at_the_election():
-    """A hold needs a quarter of the broker's topics to go silent.
+    """The writes to 2 of 12 topics end just when broker 1 becomes a leader again.
 
-    Two of 12 only cause a warning.
+    The watch would hold the roll if a quarter of the broker's topics (3 of 12) went silent. Two
+    topics are too few, so it only warns.
     """
     topics = {f"topic{number}": 3 for number in range(12)}
     names = list(topics)
@@ -559,6 +602,11 @@ def test_a_job_with_two_of_many_topics_may_end_at_the_election():
 
 
 def test_a_group_that_was_redeployed_during_a_catch_up_is_still_watched_at_the_election():
+    """Two consumer groups pause from 300 s to 500 s, while broker 1 is still catching up.
+
+    The pause must not make the watch forget the groups. At 700 s, broker 1 becomes a leader and
+    locks them out. Both groups stop committing there, so the roll is held because of broker 1.
+    """
     harness = ClientWatchHarness(
         unaffected_producers("orders"), two_groups(runs=paused(start_s=300, duration_s=200))
     )

@@ -98,10 +98,14 @@ def test_usual_response_time_is_measured_only_if_all_brokers_respond(pinged_ids)
 
 
 def test_broker_that_never_responded_is_ignored_after_the_session_timeout() -> None:
-    """Broker 3 misses its very first ping, and stays silent. It may be behind a firewall."""
+    """Broker 3 misses its very first ping, and stays silent.
+
+    It may have just died, and Kafka notices that only when its session expires (`SESSION_S`). The
+    tool reports the broker until then. Afterwards, the tool assumes that a firewall blocks the
+    pings, and ignores the silence.
+    """
     brokers = FakeBrokers(unresponsive_ids=[3])
     brokers.clock.sleep(SESSION_S - 1)
-    # Until its session expires, broker 3 may simply have died just before the first ping.
     (reason,) = brokers.listeners.unresponsive([2, 3])
     assert reason.text.endswith("broker 3")
 

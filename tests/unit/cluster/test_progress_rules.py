@@ -39,8 +39,9 @@ def wait_times_out(under_replicated_counts):
 def test_a_shrinking_backlog_extends_the_wait(under_replicated_counts, times_out):
     """A wait sees these counts of under-replicated partitions, one every 30 s.
 
-    It times out after 20 unhealthy checks (600 s) without progress. A falling count is progress,
-    unless it keeps rising again.
+    The wait times out after 600 s (20 unhealthy checks) without progress. A count that falls to a
+    new low is progress. After a clear rise, the tool treats the count as a new backlog and forgets
+    the old low. It allows five such backlogs, so a count that keeps rising again times out.
     """
     assert wait_times_out(under_replicated_counts) is times_out
 
@@ -76,6 +77,11 @@ def sawtooth_lags(first_peak, peak_change, cycles, steps_per_cycle):
 
 @pytest.mark.parametrize("burst", [500, 3000, 30_000])
 def test_a_lag_that_falls_after_a_burst_is_progress(burst):
+    """The lag falls for 10 checks, jumps by about ``burst`` records, and then falls again.
+
+    When the lag stays above its earlier low for 30 s (3 checks), the tool measures progress from
+    the new level. Every later fall is therefore progress, even above the earlier low.
+    """
     before_burst = falling_lags(start=10_000, steps=10)
     after_burst = falling_lags(start=9900 + burst, steps=40)
 
@@ -190,6 +196,10 @@ def test_stalled_replicas_are_not_reported_as_catching_up():
     ids=["falls", "rises", "after a burst", "under a throttle", "recovered from a burst"],
 )
 def test_lag_above_its_earlier_low_is_not_reported_as_catching_up(lags, is_catching_up):
+    """The lag is measured in MB every 10 s. In every case, it first falls to a low of 77 MB.
+
+    The description says "catching up" only if the last lag is not above that low.
+    """
     catch_up = CatchUp()
     for step, lag in enumerate(lags):
         catch_up.note({REPLICA: Lag(records=lag, size=lag * 10**6)}, now=10.0 * step)
@@ -199,10 +209,15 @@ def test_lag_above_its_earlier_low_is_not_reported_as_catching_up(lags, is_catch
 
 
 def test_flapping_replica_is_eventually_no_longer_treated_as_progress():
+    """A replica drops out of the ISR and catches up again, ten times in a row.
+
+    Progress extends the wait. The tool treats only the first five catch-ups as progress, so such a
+    replica cannot extend the wait forever.
+    """
     # The lag in records at each check: the replica falls behind, catches up, and is in sync again.
     cycle = [900, 100, None]
     is_progress = progress_per_check(*(cycle * 10))
-    assert not any(is_progress[15:])  # after the first five cycles
+    assert not any(is_progress[15:])  # skips the first five cycles of three checks each
 
 
 def test_without_sizes_the_lag_is_shown_in_records():
@@ -214,7 +229,10 @@ def test_without_sizes_the_lag_is_shown_in_records():
 
 
 def test_an_accepted_name_must_match_a_topic_or_a_partition():
-    """The topic eu-1 has two partitions, which are named eu-1-0 and eu-1-1."""
+    """The operator names topics or partitions that may be out of sync. Unknown names are listed.
+
+    The only topic is eu-1. Its two partitions are named eu-1-0 and eu-1-1.
+    """
     replicas = Replicas(assigned=(1,), in_sync=(1,))
     placement = Placement(topics=(Topic("eu-1", partitions=(replicas, replicas)),))
     names = ["eu-1", "eu-1-1", "eu-1-2", "eu", "us-1"]

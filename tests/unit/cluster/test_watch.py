@@ -153,6 +153,11 @@ def test_final_check_sends_no_request_if_nothing_was_stopped() -> None:
 
 
 def test_node_stays_absent_until_the_membership_of_all_nodes_is_known() -> None:
+    """Three health checks find broker 2 absent, then unknown, and then present.
+
+    The watch updates its set of absent nodes only if no node's membership is unknown. The second
+    check therefore keeps the result of the first.
+    """
     registry: Any = FakeRegistry()
     sources = dict.fromkeys((1, 2), FakeMetricsSource(HEALTHY_READING))
     watch = ClusterWatch({1: BROKER_1, 2: BROKER_2}, registry, sources, WorldClock())
@@ -268,6 +273,10 @@ def test_number_of_parallel_readers_follows_the_open_file_limit() -> None:
 def test_registered_brokers_with_late_metrics_are_not_reported_as_lost(
     blocking_metrics: BlockingMetrics,
 ) -> None:
+    """All 300 brokers are registered, but their metrics hang during the final check (`missing`).
+
+    A metrics timeout does not show that a broker is down, so no broker is reported as lost.
+    """
     brokers = {broker_id: Broker(broker_id, f"n{broker_id}") for broker_id in range(1, 301)}
     sources = dict.fromkeys(brokers, blocking_metrics)
     watch = ClusterWatch(brokers, FakeRegistry(members=brokers), sources, Clock())
@@ -292,7 +301,8 @@ def test_metrics_are_read_per_broker_and_listeners_are_pinged_together() -> None
 
     assert watch.metrics.read_all() == {1: exporter_reading, 2: TIMEOUT}
     assert ping_batches == [[2]]
-    # A recent ping result saves another ping (broker 2), but never replaces metrics (broker 1).
+    # The caller passes in recent ping results. Broker 2's result is reused. Broker 1 has metrics,
+    # so those are read instead.
     assert watch.metrics.read_all({1: FAILED_PING, 2: FAILED_PING}) == {
         1: exporter_reading,
         2: FAILED_PING,
@@ -381,7 +391,11 @@ def test_unnamed_jvms_with_the_same_start_time_are_not_treated_as_one() -> None:
 
 
 def test_broker_is_stuck_after_a_minute_without_a_partition_catching_up() -> None:
-    """Each row is a health check that finds broker 1 out of sync on ``count`` partitions."""
+    """A broker is treated as stuck when none of its partitions has caught up for 60 s.
+
+    Each row is a health check, ``elapsed_s`` after the previous one. It finds broker 1 out of sync
+    on ``count`` partitions. The last value is the id of the stuck broker, or None.
+    """
     under_replicated = tuple(
         Partition("orders", number=number, replicas=(1, 2), isr=(2,), leader=2)
         for number in range(2)
@@ -459,10 +473,11 @@ def test_stuck_timer_starts_when_the_broker_is_back(members_while_down, reading_
     ],
 )
 def test_accepted_out_of_sync_replicas_come_from_the_first_known_state(unknown_state) -> None:
-    """The first check gets no partition state. The second finds restarted broker 2 lagging.
+    """The operator has accepted that replicas of "orders" are out of sync.
 
-    The operator has accepted lag on "orders", but a restarted broker must still catch up if it was
-    in sync before. The first check did not show it in sync, so its lag is ignored.
+    The tool records which of them are out of sync at the first check, and never waits for those.
+    Here, the first check gets no partition state, so the second check must take its place. That
+    check finds broker 2 out of sync, so the partition is ignored although broker 2 was restarted.
     """
     under_replicated = (Partition("orders", number=0, replicas=(1, 2), isr=(1,), leader=1),)
     known_state = ClusterState(
@@ -481,6 +496,11 @@ def test_accepted_out_of_sync_replicas_come_from_the_first_known_state(unknown_s
 
 
 def test_an_accepted_partition_may_drop_out_later_but_a_restarted_broker_must_catch_up() -> None:
+    """The operator has accepted that "orders" lags, so the run normally does not wait for it.
+
+    There is one exception. A replica that was in sync before its broker's stop must catch up once
+    after the restart. In `lagging_state`, the replica on broker 2 is out of sync.
+    """
     healthy_state = ClusterState(asked_at=0, answered_at=0, sources=(1,))
     lagging_state = replace(
         healthy_state,
@@ -519,8 +539,9 @@ def test_an_accepted_partition_may_drop_out_later_but_a_restarted_broker_must_ca
 def test_waiting_for_reassignments_reports_an_unknown_state_once(state, expected_code) -> None:
     """The run must wait for reassignments, but cannot find out whether there are any.
 
-    A failed request is already a reason to wait, so no second reason is added. If there is no state
-    to request, the reassignment check itself reports that the status is unknown.
+    The health check must give exactly one reason to wait. A failed request already has its own
+    reason. If the registry offers no cluster state at all, the reason is "the reassignment status
+    is unknown", which has the code reassignment-goes-on.
     """
     rule = AvailabilityRule(waits_for_reassignments=True)
     registry: Any = FakeRegistry()
@@ -531,7 +552,11 @@ def test_waiting_for_reassignments_reports_an_unknown_state_once(state, expected
 
 
 def test_postponed_stop_does_not_block_the_restart_that_it_waits_for() -> None:
-    """Only broker 1 is in the ISR, so its stop is postponed until broker 2 catches up."""
+    """Only broker 1 is in the ISR, so its stop is postponed until broker 2 catches up.
+
+    Broker 2 makes no progress for 60 s, so the tool decides to restart it first. The health check
+    must then pass. Otherwise, each broker would wait for the other.
+    """
     successful_ping = replace(FAILED_PING, metrics=Metrics(state=RUNNING))
     registry: Any = FakeRegistry(members=[1, 2])
     lagging_partition = Partition("orders", number=0, replicas=(1, 2), isr=(1,), leader=1)
@@ -582,6 +607,11 @@ UNDER_REPLICATED = replace(
 def test_stop_requires_healthy_metrics_if_nothing_else_shows_the_partitions(
     own_reading, other_reading, expected_codes
 ) -> None:
+    """Broker 1 is about to be stopped, and the registry cannot report the partitions' state.
+
+    The check therefore uses the metrics of broker 1 (``own_reading``) and broker 2
+    (``other_reading``). Each expected code is a reason against the stop.
+    """
     sources = {1: FakeMetricsSource(own_reading), 2: FakeMetricsSource(other_reading)}
     watch = ClusterWatch(
         {1: BROKER_1, 2: BROKER_2}, FakeRegistry(members=[1, 2]), sources, WorldClock()
@@ -600,9 +630,10 @@ def test_stop_requires_healthy_metrics_if_nothing_else_shows_the_partitions(
     ],
 )
 def test_stale_readings_are_repeated_before_a_stop(age_s, took_s, expected_reads) -> None:
-    """A reading that is more than 5 s old is repeated, unless it took longer than its age.
+    """Before a stop, a metrics reading took ``took_s`` seconds and is now ``age_s`` seconds old.
 
-    While such a slow reading was repeated, the other readings would go stale.
+    The tool repeats a reading that is more than 5 s old. It skips the repeat if the reading took
+    longer than its age, because the other readings would go stale during such a slow request.
     """
     now = WorldClock().now()
     source = FakeMetricsSource(
@@ -636,16 +667,18 @@ def test_only_restarted_brokers_are_polled_between_health_checks() -> None:
     assert "broker 1 was" in verdict.why
     assert watch._clock.now() - started_at == 2  # the first poll, after 2 s, ends the sleep
 
-    # No cluster state means ZooKeeper, which never fences a broker and so needs no poll.
+    # The poll exists because KRaft may fence a restarted broker again. A registry without a
+    # cluster state stands for ZooKeeper here, so nothing is polled.
     registry.state = lambda *_: None
     watch.check()
     assert watch.sleep_until_next_check(seconds=5, recovering=frozenset([1])) is None
 
 
 def test_stop_does_not_rely_on_a_broker_that_came_back_and_died_again() -> None:
-    """Broker 3 is missing from the health check, then responds to one ping, and then dies.
+    """Broker 3 has the only other replica of broker 1's partition, so 1's stop relies on 3.
 
-    It has the only other replica of broker 1's partition, so broker 1 must no longer be stopped.
+    The check before a stop pings every broker that the stop relies on. Broker 3 responds the first
+    time, so the stop is allowed. Broker 3 then dies, so the second check blocks the stop.
     """
     pinged_ids: list[int] = []
     responding_ids = {1, 3}
@@ -669,7 +702,8 @@ def test_stop_does_not_rely_on_a_broker_that_came_back_and_died_again() -> None:
     # The health check did not know broker 3, so its first ping came from the check before the stop.
     assert pinged_ids == [1, 3]
 
-    # After SESSION_S, a silent broker blocks a stop only if it has responded before, as 3 has.
+    # A broker that has never responded is ignored after the session timeout. Broker 3 has
+    # responded once, so its silence must still block the stop.
     responding_ids = {1}
     watch._clock.sleep(SESSION_S)
     assert "broker 3" in reasons_not_to_stop(watch, [1])[0].text
@@ -691,8 +725,9 @@ def test_listener_that_responded_in_a_healthy_cluster_must_keep_responding(
 ) -> None:
     """A broker's listener closes between two health checks, while its metrics stay healthy.
 
-    That is reported only if the listener has responded before. The first check pings it only if
-    ``first_state`` is healthy.
+    A listener that has never responded may be behind a firewall, so its silence is ignored. The
+    tool sends the first ping only when the cluster's state is healthy. The second check therefore
+    reports the listener only if ``first_state`` was healthy.
     """
     registry: Any = FakeRegistry()
     source = FakeMetricsSource(HEALTHY_READING)
@@ -715,7 +750,8 @@ def test_listener_that_responded_in_a_healthy_cluster_must_keep_responding(
 def test_next_broker_to_restart_may_be_unresponsive() -> None:
     """Broker 1 responds in the first check, and then pauses for longer than the ping timeout.
 
-    That blocks the roll unless broker 1 is next: its heap may be full, which a restart fixes.
+    A paused broker normally fails the health check. The next broker to restart is exempt, because
+    its heap may be full and a restart fixes that. `pending` lists the brokers in restart order.
     """
     paused_ids = set[int]()
     successful_ping = replace(FAILED_PING, metrics=Metrics(state=RUNNING))
@@ -844,7 +880,11 @@ def test_other_node_that_leaves_during_a_restart_is_detected(
 
 
 def test_new_topic_blocks_a_stop_if_availability_is_required() -> None:
-    """The topic's only replica is on broker 1, so stopping that broker takes it offline."""
+    """A topic has its only replica on broker 1, so stopping that broker takes the topic offline.
+
+    By default, that does not block the stop. If availability is required, the tool checks all
+    topics again before each stop, because a topic may have been created since the plan was made.
+    """
     registry: Any = FakeRegistry()
     registry.placement = lambda *_: Placement(
         topics=(Topic("audit", partitions=(Replicas(assigned=(1,), in_sync=(1,)),), min_in_sync=1),)

@@ -78,7 +78,11 @@ def test_metrics_to_read_depend_on_the_node_role() -> None:
 
 
 def test_no_redirect_is_followed_and_no_proxy_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The outer server is the configured proxy. The inner server responds with a redirect."""
+    """The inner server is the metrics endpoint, and it responds with a redirect (307).
+
+    The tool must report that status instead of following the redirect. The outer server is
+    configured as http_proxy, and must receive no request.
+    """
     with keep_alive_server(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1") as (
         other_port,
         other_requests,
@@ -115,7 +119,8 @@ def test_connection_is_reused_and_replaced_when_the_server_drops_it() -> None:
     assert reading.metrics == Metrics(
         state=3, under_replicated=3, offline_partitions=3, active_controllers=3
     )
-    # Nine requests: one DELETE, the JVM's MBean, three of its attributes, and four metrics.
+    # The reading sends one DELETE, four requests about the JVM, and four requests for metrics.
+    # Each connection serves three of these nine requests.
     assert len(connections) == 3
 
 

@@ -74,12 +74,15 @@ def test_request_is_retried_while_the_proxy_is_busy_connecting() -> None:
 
 
 def test_mbean_key_order_of_older_brokers_is_remembered() -> None:
-    """The broker names its MBeans name=...,type=..., so the usual type=...,name=... gets a 404."""
+    """An older broker names its MBeans name=...,type=..., so type=...,name=... gets a 404.
+
+    The tool retries with the other key order, and uses that order from then on.
+    """
     proxy = FakeJmxProxy({**dict.fromkeys(KAFKA_MBEANS, Reply(status=404)), **OLD_ORDER_MBEANS})
     source = JmxProxy("n1", ACCESS, FakeClock(), connect=proxy.connect)
 
     assert source.read().metrics == HEALTHY_METRICS
-    assert len(proxy.requests) == 7  # a reading takes six requests, and one had the wrong key order
+    assert len(proxy.requests) == 7  # the usual six requests, plus one in the wrong key order
     assert source.read().metrics == HEALTHY_METRICS
     assert len(proxy.requests) == 13  # the second reading took only six
 

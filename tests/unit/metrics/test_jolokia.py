@@ -255,7 +255,11 @@ def test_rejected_request_has_a_reason_and_advice(reply, expected_reason) -> Non
 
 
 def test_closed_port_is_a_refusal_of_the_source_only() -> None:
-    """The agent closes its port a few seconds before the JVM exits."""
+    """The Jolokia agent refuses the connection, which does not prove that the broker is down.
+
+    The agent closes its port a few seconds before the JVM exits. The refusal is therefore
+    attributed to the metrics source (`Refusal.SOURCE`), and not to the node.
+    """
     reading = read_metrics(reply=REFUSED)
     assert reading.refusal is Refusal.SOURCE
     assert "Connection refused" in reading.reason

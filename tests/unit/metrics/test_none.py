@@ -54,10 +54,10 @@ def test_reading_without_metrics_has_only_the_listener_status() -> None:
 
 
 def test_ping_is_always_fresh_but_a_failed_metrics_reading_is_not() -> None:
-    """Neither a ping nor a failed metrics reading has an uptime that could show it to be new.
+    """`moved_on` returns whether a reading is new, which it normally decides by the JVM's uptime.
 
-    A ping is never cached, so it is treated as new (`moved_on`) even after a health check has used
-    it (`count`). The failed reading is never treated as new.
+    Neither reading here has an uptime. A ping cannot come from a cache, so it is always new, even
+    after `count` has marked it as used. A failed metrics reading is never new.
     """
     freshness = Freshness()
     ping_reading = MetricsReading(asked_at=100, answered_at=100, **NO_METRICS)
@@ -69,9 +69,10 @@ def test_ping_is_always_fresh_but_a_failed_metrics_reading_is_not() -> None:
 
 
 def test_host_process_reading_is_fresh_only_once() -> None:
-    """A health check uses a reading (`count`). The same reading and a later one then arrive.
+    """A reading of a broker's process must not count towards two health checks.
 
-    Only the later one is treated as new (`moved_on`), because its uptime has changed.
+    `count` marks a reading as used, and `moved_on` returns whether a reading is new. The used
+    reading is no longer new. The later reading is new, because its uptime has advanced.
     """
     freshness = Freshness()
     reading = MetricsReading(

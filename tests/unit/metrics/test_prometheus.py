@@ -225,7 +225,8 @@ def test_scrape_filter_is_not_learned_from_a_starting_broker() -> None:
         kafka_log_logmanager_remaininglogstorecover{{dir="/a"}} 7.0"""
     for _ in range(2):
         assert str(source.read().recovery) == "0 of 7 logs recovered"
-    # Only the second scrape is filtered. It shows a starting broker, so it is repeated in full.
+    # The three readings took four scrapes. The second reading began with a filtered scrape, found
+    # a starting broker, and scraped again in full. The third reading used no filter.
     assert exporter.filtered == [False, True, False, False]
 
     exporter.text = HEALTHY_SCRAPE

@@ -62,9 +62,9 @@ def test_broker_with_stalled_clients_is_marked_as_a_problem() -> None:
 
 
 def test_shortened_table_counts_hidden_brokers_and_never_hides_a_stall() -> None:
-    """Each series of 20 ordinary rows keeps its first 5 and last 2.
+    """One stalled broker has 20 ordinary brokers before it and 20 after it.
 
-    One row sums up the other 13.
+    Of each 20, the table shows the first 5, one summary row for the next 13, and the last 2.
     """
     before_stall = [RESUMED, NOT_SEEN] * 10
     after_stall = [RESUMED] * 20
@@ -106,13 +106,17 @@ def test_nothing_is_shown_without_the_option() -> None:
 
 
 class StalledClientWatch(ClientWatch):
-    """Clients that have not come back to broker 1."""
+    """A watch that always reports that clients have not come back to broker 1."""
 
     def read_if_due(self, *_arguments: object) -> None:
         self.holds = {1: Stall(broker_id=1, topics=("orders",), since=self._clock.now())}
 
 
 def test_stall_is_notified_while_the_roll_is_held() -> None:
+    """`StalledClientWatch` always reports that clients have not come back to broker 1.
+
+    Such a stall holds the roll. --notify must send a trouble event now, before the run ends.
+    """
     roll = SingleRestartWorld().make_roll()
     roll.hosts = {1: SimpleNamespace(stop_by_hand="service kafka stop")}
     events: SimpleQueue[bytes] = SimpleQueue()

@@ -83,12 +83,16 @@ def test_key_is_read_without_enter_and_is_not_echoed(shell: Shell) -> None:
 
 
 def test_repeated_pending_key_is_handled_once(shell: Shell) -> None:
-    """The program in the shell prints "heard <KEY>" for each key, and "over" when it exits."""
+    """Two presses of p arrive together, so they are handled as one press.
+
+    The program in the shell prints "heard <KEY>" for each handled key, and "over" when it exits.
+    """
     shell.type(f"pp{EXIT_KEY}")
     assert shell.wait_for("over").count("<p>") == 1
 
 
 def test_ctrl_s_does_not_freeze_the_output(shell: Shell) -> None:
+    """Ctrl-S normally freezes a terminal's output. The program must still report the next key."""
     shell.type("\x13p")  # Ctrl-S
     shell.wait_for("heard <p>")
 

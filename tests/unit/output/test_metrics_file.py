@@ -141,9 +141,10 @@ def test_unhealthy_time_is_counted_within_one_wait() -> None:
 
 
 def test_refused_run_does_not_clear_the_broker_down_status(tmp_path: Path) -> None:
-    """A run that fails without touching a broker keeps an earlier exit code of 1, 4 or 5.
+    """Several runs write the same metrics file, whose last_status is normally the last exit code.
 
-    Those codes mean a defect, an early end and a down broker. The damage may still exist.
+    Exit codes 1 (defect), 4 (ended early) and 5 (broker down) report damage that may still exist. A
+    later run that fails without touching a broker therefore does not overwrite them.
     """
     path = tmp_path / "roll.prom"
     refusal = Outcome(status=3, message="", code="preflight-failed")

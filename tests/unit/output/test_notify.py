@@ -1,4 +1,4 @@
-"""The events that --notify sends, and that its command never blocks the run."""
+"""The events that --notify sends. The --notify command must never block the run."""
 
 import errno
 import json

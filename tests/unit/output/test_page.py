@@ -88,6 +88,10 @@ def test_every_exit_code_has_a_headline() -> None:
     ("exit_code", "title"), [(5, "Data is at risk: act now"), (3, "Refused: no broker was touched")]
 )
 def test_headline_warns_of_data_loss_unless_the_run_was_refused(exit_code: int, title: str) -> None:
+    """A run ends with the error restart-loses-data, and its exit code decides the headline.
+
+    Exit code 5 means that a broker is down. Exit code 3 means that the run touched no broker.
+    """
     run = ScriptedRun(brokers=1)
     run.end(exit_code, "a sentence", "restart-loses-data")
     assert f"<h1>{title}</h1>" in run.page
@@ -156,9 +160,10 @@ RESTARTED_RECORD = replace(STOPPED_RECORD, state=State.RESTARTED, gone_at=14.0, 
     ],
 )
 def test_each_phase_lasts_until_the_next_one(record: Record, expected_phases: str) -> None:
-    """Each phase is written as "name start-end". An unfinished phase lasts until now (99).
+    """Each expected phase is written as "name start-end", in seconds.
 
-    Both sample records were stopped at 10. `RESTARTED_RECORD` was gone at 14 and back at 30.
+    An unfinished phase lasts until now (99 s). Both sample brokers were stopped at 10 s. The broker
+    of `RESTARTED_RECORD` was gone at 14 s, was started at 16 s, and was back at 30 s.
     """
     start_at = 16.0 if record.back_at else None
     phase_spans = spans(record, start_at, now=99.0)
@@ -204,7 +209,10 @@ def test_html_report_is_complete_in_quiet_mode(tmp_path: Path) -> None:
 
 
 def test_run_identity_cannot_close_its_html_comment() -> None:
-    """`mark` returns the text of an HTML comment that names the file's owner in JSON."""
+    """The HTML report names its run in JSON inside an HTML comment. `mark` returns that text.
+
+    The user name contains "-->", which would end the comment, so these characters must be escaped.
+    """
     holder = {"user": "--><script>", "host": "h", "pid": 1}
     line = PageFile(given="x", run=sample_run(holder=holder), warn=no_warning).mark()
 

@@ -14,7 +14,11 @@ BROKERS = {broker_id: Broker(broker_id, f"kafka{broker_id}") for broker_id in ra
 
 
 def test_thousand_brokers_with_their_own_values_take_a_few_lines():
-    """Each broker's host name becomes HOST. Of the 1,000 new racks, only the first is shown."""
+    """Each of 1,000 brokers changes its own listener address and gets a different rack.
+
+    The tool replaces each host name with HOST, so the listener changes become identical. If a
+    setting has more than three different changes, the tool shows only the first (rack1).
+    """
 
     def changes(broker):
         listeners = (f"A://{broker.host}:9092", f"A://{broker.host}:9099")
@@ -63,6 +67,11 @@ def test_shared_warning_is_shown_once_and_no_secret_is_shown():
 
 
 def test_one_brokers_wrong_port_stands_out():
+    """Six brokers add a listener on port 9093, but broker 4 has the typo 9903.
+
+    The grouping ignores each broker's own host but not the port, so broker 4 is listed separately.
+    """
+
     def record(broker_id):
         old_listeners = f"A://127.0.0.{broker_id}:9092"
         port = 9903 if broker_id == 4 else 9093

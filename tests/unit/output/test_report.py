@@ -134,7 +134,12 @@ def test_quiet_prints_urgent_warnings_at_once(exit_code: int) -> None:
 
 
 def test_result_groups_brokers_by_outcome() -> None:
-    """The last argument of `summary` lists unavailable brokers that this run did not stop."""
+    """A run ends early, and its summary lists each of six brokers under its outcome.
+
+    Broker 2 was restarted but is marked ``incomplete``, so the resume command includes it. Broker 3
+    was skipped, which means that it was restarted outside this run. Broker 6 is in the last
+    argument of `summary`, which lists unavailable brokers that this run did not stop.
+    """
     broker_1, broker_2, broker_3, broker_4, broker_5, broker_6 = BROKERS[:6]
     fates = {
         broker_1: Fate.RESTARTED,
@@ -260,9 +265,10 @@ def printed_tables(write_to: Callable[[Report], None]) -> list[Sheet]:
 
 
 def test_large_plan_table_is_shortened_but_keeps_unusual_rows() -> None:
-    """Of 1,000 brokers, only 401 is unusual.
+    """The plan has 1,000 brokers. Broker 401 is the controller, so its row is always shown.
 
-    A series of similar rows keeps its first 5 and last 2.
+    Of consecutive similar rows, the table shows the first 5 and the last 2. For brokers 1 to 400,
+    one summary row therefore replaces brokers 6 to 398.
     """
     rows = [
         PlanRow(order=str(broker.id), broker=broker, since="", role="", finding="ok")
@@ -279,9 +285,11 @@ def test_large_plan_table_is_shortened_but_keeps_unusual_rows() -> None:
 
 
 def test_large_result_table_is_shortened_but_keeps_unusual_rows() -> None:
-    """Of 1,000 brokers, only 151 is unusual. A series of similar rows keeps its first 5 and last 2.
+    """Brokers 1 to 300 of 1,000 were restarted, and broker N was down for N seconds.
 
-    Brokers 1 to 300 were restarted, and broker N was down for N seconds.
+    Broker 151 had a problem, so its row is always shown. Of consecutive similar rows, the table
+    shows the first 5 and the last 2. One summary row replaces the rest, and gives their longest
+    downtime.
     """
     records = [
         Record(broker, State.RESTARTED, stopped_at=0, back_at=broker.id) for broker in BROKERS[:300]
@@ -303,6 +311,10 @@ def test_large_result_table_is_shortened_but_keeps_unusual_rows() -> None:
     ("since", "line"), [("", "not in plan"), ("2026-11-24", "not in plan, up since 2026-11-24")]
 )
 def test_broker_outside_the_plan_shows_only_what_was_checked(since: str, line: str) -> None:
+    """A broker will not be restarted, so its row has the muted ("quiet") style.
+
+    The row says since when the broker has been up only if that is known.
+    """
     row = PlanRow(order="not in plan", broker=Broker(1, "n1"), since=since, role="", finding="ok")
     assert row.line == f"plan: {line}, preflight: ok"
     assert plan_table([row]).marks[0].tone == "quiet"

@@ -187,12 +187,17 @@ def test_timestamps_are_wall_clock_and_durations_are_seconds() -> None:
     assert broker["whole_after_s"] == broker["healthy_after_s"]
     assert broker["stopped_cleanly"] is False
     assert record.result == "restarted, had an unclean shutdown"
-    # A shortened table merges rows of the same kind, so a row without a kind is never hidden.
+    # A long result table merges rows of the same `kind`. An unclean shutdown must stay visible,
+    # so its record has no kind.
     assert record.kind is None
 
 
 def test_a_field_has_its_value_or_null_if_it_is_not_known() -> None:
-    """`RUN` begins at clock time 1000, or 03:00:00. That is also the default start of a step."""
+    """The first case sets most of the optional fields, and the second case sets none.
+
+    A step without a start time reports the start of the run. `RUN` starts at 03:00:00, when the
+    monotonic clock reads 1000 s. A reading of 1003 s is therefore 03:00:03.
+    """
     record = replace(RECORDS[State.RESTARTED], old_version="3.9.1")
     full_progress = replace(
         PROGRESS, records=(record,), step_began=1003.0, resume="krr", detail="x"
@@ -383,9 +388,11 @@ def test_metrics_file_is_owned_by_its_run_until_it_ends(
 def test_file_of_an_earlier_run_with_the_same_pid_is_taken_over(
     tmp_path: Path,
 ) -> None:
-    """The subprocess finds its own PID in the old report, and must not treat that as a live run.
+    """A new run happens to have the PID that is recorded in the old, unfinished report.
 
-    Its last argument makes it look like the tool. The new report has the sample run's `OWN_PID`.
+    The tool refuses a report whose PID belongs to a live run, but it must not mistake itself for
+    that run. The subprocess plays the new run, and its last argument makes it look like the tool.
+    `open_report` always writes the constant `OWN_PID`, so that value proves the takeover.
     """
     code = f"""
 import os, sys
@@ -482,7 +489,11 @@ def test_broker_left_down_is_reported_and_the_old_file_is_kept(
 def test_no_resume_command_is_offered_for_another_cluster(
     tmp_path: Path, old_report: dict[str, Any]
 ) -> None:
-    """The old report is from the cluster x/main, where its run left broker 3 down."""
+    """An earlier run on the cluster x/main left broker 3 down. The new run is on another cluster.
+
+    A resume command built from the new run would restart the wrong cluster's brokers, so the
+    warning suggests none.
+    """
     warning = takeover_warning(tmp_path / "r.json", old_report, cluster="main/another")
     assert "left broker 3 (n3) DOWN" in warning
     assert "that run's remaining brokers" not in warning
@@ -521,7 +532,11 @@ def test_no_resume_command_is_offered_to_the_run_that_resumes(
 def test_no_resume_command_is_offered_to_a_cron_job_that_restarts_all_brokers(
     tmp_path: Path, old_report: dict[str, Any]
 ) -> None:
-    """The old run left broker 3 down. The new run repeats its command, so it misses no broker."""
+    """An earlier run left broker 3 down. The new run has the same command, with --no-confirm.
+
+    The new run will restart the remaining brokers itself. Its warning therefore mentions broker 3,
+    but suggests no resume command.
+    """
     cron_command = [*old_report["command"], "--no-confirm"]
     old_report["command"] = cron_command
     warning = takeover_warning(tmp_path / "r.json", old_report, command=cron_command)
@@ -531,7 +546,10 @@ def test_no_resume_command_is_offered_to_a_cron_job_that_restarts_all_brokers(
 
 
 def test_down_broker_is_reported_on_a_full_disk(tmp_path: Path, warnings: WarningRecorder) -> None:
-    """The killed run's report lists broker 3 as down."""
+    """A killed run's report lists broker 3 as down, and the new run cannot write its own report.
+
+    The new run fails with a usage error, but it must still warn about broker 3.
+    """
     file = FileOnFaultyDisk(tmp_path / "r.json", warnings)
     (tmp_path / "r.json").write_text(json.dumps(report_of_killed_run()))
     file.error = DISK_FULL
@@ -557,6 +575,11 @@ def test_down_broker_is_reported_on_a_full_disk(tmp_path: Path, warnings: Warnin
 def test_forged_report_file_produces_no_advice(
     tmp_path: Path, warnings: WarningRecorder, overrides: dict[str, Any]
 ) -> None:
+    """A killed run's report lists a broker as down, but one field has an invalid value.
+
+    The tool normally warns about such a broker, suggests commands, and keeps a copy of the report.
+    A forged value could end up in those commands, so the tool ignores the whole report.
+    """
     (tmp_path / "r.json").write_text(json.dumps(report_of_killed_run(**overrides)))
     open_report(tmp_path / "r.json", warnings)
 
@@ -585,7 +608,11 @@ def test_full_disk_warns_once_and_keeps_the_file(tmp_path: Path, warnings: Warni
 
 
 def test_write_to_a_hung_mount_times_out(tmp_path: Path, warnings: WarningRecorder) -> None:
-    """Writes hang. A flush gives up and warns once, whereas opening the file is an error."""
+    """Every write to the report file hangs.
+
+    During a run, each flush gives up after its timeout, and only the first one warns. When the file
+    is being opened, the same hang raises a usage error.
+    """
     file = open_report(tmp_path / "r.json", warnings)
     file.is_responsive.clear()  # every write now blocks
     for _ in range(2):

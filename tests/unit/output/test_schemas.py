@@ -1,4 +1,4 @@
-"""What earlier releases wrote stays valid: a field that is added later is never required.
+"""Reports from earlier releases must stay valid, so a schema never requires a newer field.
 
 Each file in tests/support/samples/reports was written by the release in its name.
 """
@@ -26,5 +26,9 @@ def test_report_of_a_release_matches_the_schema(path: Path) -> None:
 
 @pytest.mark.parametrize("kind", VALIDATORS)
 def test_this_release_has_a_stored_report(kind: str) -> None:
+    """Each feature release (X.Y) must store a sample of every kind of report.
+
+    Another test validates these samples, so that later schemas keep accepting them.
+    """
     feature_release = __version__.rpartition(".")[0]
     assert list(STORED_REPORTS.glob(f"{kind}-{feature_release}.*.json"))

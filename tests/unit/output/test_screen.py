@@ -108,7 +108,10 @@ def test_live_area_shows_elapsed_time_and_is_redrawn_only_on_change() -> None:
 
 
 def test_step_in_the_live_area_is_logged_only_when_verbose() -> None:
-    """Log lines appear above the live area, so its headline is first only if nothing was logged."""
+    """A step message gets a permanent log line only with --verbose.
+
+    Log lines appear above the live area. Without a log line, the live area's headline comes first.
+    """
     with terminal() as tty:
         assert tty.show(STOPPING, log_entry("stopping it", Level.STEP))[0] == STOPPING_HEADLINE
     with terminal(verbose=True) as tty:
@@ -249,7 +252,11 @@ def test_symbols_are_shown_only_in_a_utf_8_locale(has_signs: bool, environ: dict
 
 
 def test_curve_shows_the_maximum_per_10_s_and_gaps_for_unknown_counts() -> None:
-    """Each tuple holds the under-replicated counts of 10 s. They are drawn as 8, a gap, and 6."""
+    """Each tuple has the counts of under-replicated partitions during one period of 10 s.
+
+    The curve draws one character for the highest count of each period. It draws 8 as █, the unknown
+    count as a space, and 6 as ▇.
+    """
     with terminal(has_signs=True) as tty:
         for counts in ((0, 8, 4), (None,), (6,)):
             for count in counts:

@@ -163,7 +163,11 @@ def test_message_that_exceeds_its_lines_is_truncated() -> None:
 
 
 def test_large_batch_lists_its_first_brokers_and_the_map_shows_all() -> None:
-    """Broker 1 is back and is not listed, broker 2 is starting, and the rest are stopping."""
+    """In a batch of 60, broker 1 is back, broker 2 is starting, and the other 58 are stopping.
+
+    The view lists the first three of the 59 brokers that are not back, and counts the other 56. The
+    map's legend, on the last line, counts all of them.
+    """
     lines = render(batch_of(size=60), now=1112)
     assert lines[4:6] == ["and 56 more", ""]  # after the headline and brokers 2 to 4
     assert "▲ 1 starting  ▼ 58 stopping" in lines[-1]
@@ -209,14 +213,14 @@ TWO_RESTARTING = (DONE, *(replace(RESTARTING, broker=broker) for broker in BROKE
 @pytest.mark.parametrize(
     ("changes", "now", "expected_s"),
     [
-        ({"records": PENDING}, 1112, None),  # no broker has settled
+        ({"records": PENDING}, 1112, None),  # no restart has finished yet
         ({"rolling_since": None}, 1112, None),
         ({}, 1100, 180),  # the first one took 90 s, and two are left
         ({}, 1130, 180 - 30),
         ({"pause": 600.0}, 1100, 2 * (600 + 90)),  # a pause precedes each restart
         ({}, 1250, 90),  # the second is overdue, but the third still needs its 90 s
         ({"records": THIRD_SKIPPED}, 1100, 90),  # another user restarted the third
-        # The elapsed time is deducted from the whole batch.
+        # Two brokers restart together. The time since 1100 is deducted from their 2 * 90 s.
         ({"records": TWO_RESTARTING}, 1180, 100),
         ({"records": TWO_RESTARTING}, 1250, 30),
         ({"records": (DONE, RESTARTING)}, 1180, 10),
@@ -239,13 +243,18 @@ def test_estimate_is_based_on_the_restarts_so_far(
 
 
 def test_final_count_includes_restarted_brokers_without_a_healthy_check() -> None:
-    """In `ALL_DONE`, all three brokers are back, but their health checks have not finished."""
+    """In `ALL_DONE`, all three brokers are back, but their health checks have not finished.
+
+    During the run, `settled` counts a restart only once the cluster is healthy again. After the run
+    has ended, it counts every restarted broker.
+    """
     progress = replace(STOPPING, records=ALL_DONE)
     assert replace(progress, step=Step.WAITING).settled == 0
     assert replace(progress, step=Step.ENDED).settled == 3
 
 
 def test_short_terminal_drops_the_least_important_lines_first() -> None:
+    """Each text is on its own line, so a height of N lines shows the N most important texts."""
     texts_by_priority = [
         "broker 2 (kafka2), 2 of 3",
         "the stop command",
@@ -332,7 +341,11 @@ def test_narrow_map_omits_ids_and_wraps_the_legend() -> None:
 def test_a_controller_that_was_stopped_since_the_last_check_is_not_shown_as_one(
     checked_at: float, is_shown: bool
 ) -> None:
-    """Broker 2, the controller, was stopped at time 1100."""
+    """Broker 2 was stopped at time 1100. A check at ``checked_at`` found it to be the controller.
+
+    A check from before the stop is outdated, so the legend omits the controller. A check from after
+    the stop is trusted.
+    """
     progress = replace(STOPPING, snapshot=Snapshot(at=checked_at, under_replicated=0, controller=2))
     legend = text_of(cluster_map(progress, width=80, height=8))[-1]
     assert ("controller 2" in legend) is is_shown
@@ -375,6 +388,7 @@ def test_marks_are_distinct_without_colour_and_in_ascii() -> None:
 def test_bar_shows_work_in_progress_and_is_full_only_at_the_end(
     done: int, busy: int, expected_bar: str
 ) -> None:
+    """The bar draws finished work as ━, work in progress as ╍, and pending work as ─."""
     assert bar(width=10, total=1000, done=done, busy=busy).plain == expected_bar
 
 
@@ -401,14 +415,21 @@ def test_curve_is_scaled_to_its_maximum_and_blank_for_an_unknown_count() -> None
     ],
 )
 def test_stale_partition_count_shows_its_age(snapshot: Snapshot, text: str) -> None:
-    """The age is the time from the last count until now (1112). A 3 s old count is not stale."""
+    """The view shows how long before now (time 1112) the partitions were last counted.
+
+    While a broker is stopping, a count of zero always shows its age. A higher count shows its age
+    only if it is more than 15 s old.
+    """
     progress = replace(STOPPING, snapshot=snapshot, health=Health.HEALTHY)
     lines = render(progress, now=1112, partitions=(0, 0, None))
     assert lines[PARTITION_LINE].endswith(f"  {text}")
 
 
 def test_partition_count_shows_its_age_before_the_first_check_of_a_wait() -> None:
-    """`WAITING` has no health result yet, so the count comes from before this wait."""
+    """The run is waiting for a healthy cluster, but has made no health check in this wait yet.
+
+    The partition count is therefore from before the wait, so the view shows how old it is.
+    """
     progress = replace(WAITING, snapshot=Snapshot(at=1099, under_replicated=0))
     assert render(progress, now=1112, partitions=(0,))[PARTITION_LINE].endswith(
         "  all partitions in sync 13 s ago"
@@ -425,7 +446,10 @@ def test_partitions_are_not_shown_if_they_were_never_counted() -> None:
 
 
 def test_partition_count_of_the_current_wait_shows_no_age() -> None:
-    """The health result shows that this wait has made a check, so its count is the current one."""
+    """The run is waiting, and has already made a health check in this wait (``health`` is set).
+
+    The view treats that check's partition count as current, so it does not add "13 s ago".
+    """
     progress = replace(
         WAITING, snapshot=Snapshot(at=1099, under_replicated=42), health=Health.HEALTHY
     )

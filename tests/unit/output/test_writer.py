@@ -31,9 +31,10 @@ class BusyTickingSink(Sink):
 
 
 def test_ticks_continue_if_one_is_due_right_after_an_item() -> None:
-    """For 1 s, the sink keeps queuing items while it asks for ticks (`idle` calls) at once.
+    """The writer thread calls the sink's `idle` method (a tick) while its queue is empty.
 
-    The writer thread must not hang. If it is still ticking after that second, the sink sets `done`.
+    For 1 s, this sink requests each tick without delay and also keeps queuing items. The thread
+    must not hang. The sink sets `done` if it still gets a tick after that second.
     """
     sink = BusyTickingSink()
     sink.writer = Writer(sink)

@@ -46,7 +46,11 @@ print(call_command("cat; exit 1", "", b"event", 60.0)[1])
 
 
 def test_keys_and_notifications_work_in_a_python_without_memfd_create(tmp_path):
-    """The script prints whether the key was loaded, and then a hook's output, "event"."""
+    """The script removes `os.memfd_create`, and then loads a TLS key and runs a --notify command.
+
+    It prints "True" if the key was loaded. It then prints the output of the command, which echoes
+    its input, "event".
+    """
     command = [
         sys.executable,
         "-c",

@@ -44,7 +44,7 @@ def test_empty_password_variable_is_treated_as_unset() -> None:
     assert secrets.passwords(ask_ssh=False, ask_sudo=False).sudo is None
 
     secrets = Secrets(environ={f"{PREFIX}JMX_PASSWORD": ""}, ask=echo_prompt_with("x"))
-    assert secrets.need("JMX_PASSWORD", prompt="JMX").reveal()  # not empty, so it was prompted for
+    assert secrets.need("JMX_PASSWORD", prompt="JMX").reveal()  # the value comes from the prompt
 
 
 def test_password_accepted_by_one_host_survives_rejection_by_another() -> None:

@@ -85,7 +85,10 @@ def test_trusted_entries_leave_the_issuer_of_a_key_untrusted(name: str, subjects
 
 
 def test_a_keytool_store_without_trusted_entries_trusts_its_chain() -> None:
-    """The store has only the key client-a, whose chain includes ca-a."""
+    """The store has only the key client-a, whose certificate chain includes ca-a.
+
+    A PKCS #12 store without trusted entries has all its certificates trusted, so ca-a is trusted.
+    """
     assert set(certificates_by_subject(trust_store(STORES / "chain_only.p12"))) == {
         "CN=client-a",
         "CN=ca-a",
@@ -94,7 +97,11 @@ def test_a_keytool_store_without_trusted_entries_trusts_its_chain() -> None:
 
 @pytest.mark.parametrize("count", [1, 2])
 def test_an_openssl_store_trusts_the_cas_of_its_certfile(tmp_path: Path, count: int) -> None:
-    """Like `openssl pkcs12 -export -certfile`, this test writes certificates without aliases."""
+    """Like `openssl pkcs12 -export -certfile`, this test stores CA certificates without aliases.
+
+    The tool recognises a trusted entry by its alias. If no CA certificate has an alias, the tool
+    trusts every certificate in the store.
+    """
     authorities = [CertificateAuthority(tmp_path, f"ca{number}") for number in range(count)]
     ca_certificates = [x509.load_pem_x509_certificate(ca.file.read_bytes()) for ca in authorities]
     client = authorities[0].issue("client").read_bytes()
