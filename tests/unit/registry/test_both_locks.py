@@ -85,6 +85,9 @@ def test_group_lock_is_taken_only_once_the_migration_begins(harness: BothLocksHa
 
 
 def test_run_stops_if_another_run_took_the_group_lock_first(harness: BothLocksHarness) -> None:
+    """A run starts before the migration, so it has only the ZooKeeper lock. Once the migration
+    begins, the run also needs the group lock. Bob's run takes that lock first, so this run must
+    abort."""
     harness.is_migrating = False
     harness.both_locks.take()
     harness.is_migrating = True

@@ -45,8 +45,9 @@ def next_settings_with_retention(running, hours):
 
 @pytest.mark.parametrize("is_dynamic", [False, True])
 def test_static_value_comes_from_the_synonyms(is_dynamic):
-    """The recorded broker has log.retention.hours=720 in its file, and Kafka's default is 168. With
-    `is_dynamic`, the broker also has a dynamic log.retention.ms."""
+    """For each setting, Kafka lists the values from all sources, which it calls synonyms. The
+    recorded broker has log.retention.hours=720 in its file, and the default is 168. The tool must
+    find both values, even if a dynamic log.retention.ms overrides them (`is_dynamic`)."""
     running = read_running_settings(
         FakeState(broker_settings=recorded_configs.broker_settings(is_dynamic))
     )

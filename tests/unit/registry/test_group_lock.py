@@ -445,8 +445,8 @@ def test_session_timeout_adapts_to_the_coordinators_minimum(cluster: LockCluster
 
 @pytest.mark.parametrize("request_name", ["JoinGroup", "SyncGroup"])
 def test_run_that_fails_to_join_leaves_the_group(cluster: LockCluster, request_name: str) -> None:
-    """The first request succeeds, so the coordinator already knows the run when the
-    rest time out."""
+    """The first `request_name` request succeeds, and all later ones time out. The coordinator
+    already knows the run by then, so the run must leave the group when it gives up."""
 
     def fail_after_first_request(request_number: int) -> None:
         if request_number > 1:
@@ -476,8 +476,8 @@ def test_run_that_fails_to_join_leaves_the_group(cluster: LockCluster, request_n
     ],
 )
 def test_lock_goes_to_its_holder_or_else_the_earliest_run(members, expected_holder):
-    """`keeper` picks the group member that gets the lock. "since" is when a member's
-    run started."""
+    """`keeper` chooses the group member that gets the lock. In a member's metadata, "since" is the
+    start time of its run, and "holds" says that it already has the lock."""
     metadata = {member_id: json.dumps(fields).encode() for member_id, fields in members.items()}
     reversed_metadata = dict(reversed(metadata.items()))
 

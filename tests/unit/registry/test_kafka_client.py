@@ -45,7 +45,7 @@ from tests.support.fakes.groups import FakeGroups, FastClock
 from tests.support.fakes.kafka import FakeKafka, FakePartition, FakeReplica, FakeState, Session
 from tests.support.samples.certificates import CertificateAuthority
 
-UNSUPPORTED = -1  # as an API version, it makes the fake node omit that API
+UNSUPPORTED = -1  # the fake node does not offer an API whose version is set to this
 SHORT_TIMEOUT_S = 0.4
 TINY_TIMEOUT_S = 0.1  # for requests that are expected to time out
 TIMEOUT_S = 10.0

@@ -70,8 +70,11 @@ def credentials_file_used(directory: Path, options: str) -> str:
 def test_keytab_is_used_if_the_ticket_cache_is_unusable(
     tmp_path: Path, options: str, expected_file: str
 ) -> None:
-    """The ticket cache is tried before the keytab, unless useKeyTab=true. The fake gssapi library
-    rejects files named "missing" or "expired". KEYTAB_OPTIONS sets a principal and valid.keytab."""
+    """The tool normally tries the ticket cache first and the keytab second. With useKeyTab=true, it
+    prefers the keytab.
+
+    KEYTAB_OPTIONS sets a principal and the keytab valid.keytab. The fake gssapi library rejects
+    files named "missing" or "expired"."""
     assert credentials_file_used(tmp_path, options) == expected_file
 
 

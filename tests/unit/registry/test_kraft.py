@@ -183,7 +183,7 @@ def test_unreachable_and_zookeeper_clusters_raise_distinct_errors(kafka: FakeClu
 
     kafka.set_state(behaviour="")
     kafka.keep_in_zookeeper_mode(1, 2, 3)
-    # A controller id that never changes shows that no migration is in progress.
+    # During a migration, each response names a random controller. A constant id means ZooKeeper.
     kafka.set_state(next_controller_ids=[])
     with pytest.raises(Refused, match="uses ZooKeeper.*--zookeeper") as raised:
         make_registry(kafka).connect()
@@ -380,8 +380,8 @@ def test_check_waits_for_a_broker_to_catch_up_with_the_quorum_leader(kafka: Fake
 
 
 def test_check_waits_briefly_for_a_second_source_but_not_a_third(kafka: FakeCluster) -> None:
-    """A source is a broker whose metadata the check reads. It must have reached the
-    quorum's LOG_END."""
+    """A health check reads the metadata from two brokers, which are its sources. A broker can be a
+    source only once it has reached the quorum leader's offset, LOG_END."""
     registry = connect_registry(kafka)
     # Brokers 1 and 2 are caught up, so the check does not wait for broker 3.
     kafka.set_quorum_position(3, log_end=LOG_END - 1)
@@ -395,6 +395,8 @@ def test_check_waits_briefly_for_a_second_source_but_not_a_third(kafka: FakeClus
 
 
 def test_state_is_unknown_without_quorum_log_end_offsets(kafka: FakeCluster) -> None:
+    """The tool trusts only brokers that have caught up with the quorum leader. Each case removes a
+    fact that the tool needs to identify those brokers."""
     voters = kafka.state.voters
     observers = kafka.state.observers
     for quorum_changes in (
@@ -443,7 +445,8 @@ def test_observed_broker_is_queried_last_and_a_lagging_one_never(
 
 
 def test_last_remaining_broker_reports_its_own_membership(kafka: FakeCluster) -> None:
-    """Broker 1 is queried as a last resort, although it was fenced a moment ago."""
+    """The tool last saw broker 1 as fenced, so it prefers to query the other brokers. Broker 1 then
+    recovers, and the other two stop. The tool must now query broker 1 about its own membership."""
     kafka.set_state(fenced=frozenset({1}))
     registry = connect_registry(kafka)
     kafka.set_state(fenced=frozenset())
@@ -550,7 +553,9 @@ def test_adding_replicas_are_not_under_replicated(kafka, adding, expected_partit
 
 
 def test_reassignment_that_ends_during_a_check_is_not_under_replication(kafka: FakeCluster) -> None:
-    """Cruise Control runs many reassignments, so one may finish between two requests of a check."""
+    """Four partitions are being moved to broker 3, which is not in sync yet. A health check reads
+    the metadata first and the reassignments second. If a reassignment finishes in between, its
+    partition seems to lag without a reason. The check must not report that partition."""
     registry = connect_registry(kafka)
     moving_partitions = [*range(4)]
 
@@ -685,8 +690,9 @@ def test_before_kafka_4_a_fenced_combined_node_may_be_a_controller_and_is_not_re
 def test_before_kafka_4_voters_of_unknown_role_are_watched_but_not_restarted(
     combined_cluster: FakeCluster,
 ) -> None:
-    """Nodes 1 to 3 are combined nodes. Before Kafka 4, voters 101 and 102 could be either dedicated
-    controllers or fenced combined nodes."""
+    """Nodes 1 to 3 are both brokers and voters. Voters 101 and 102 are not listed as brokers.
+    Before Kafka 4, that list omits fenced brokers, so the tool cannot tell whether these two are
+    dedicated controllers. It checks their presence, but refuses to restart them."""
     extra_voters = [
         FakeReplica(node_id, log_end=LOG_END, caught_up_ms=NOW_MS) for node_id in (101, 102)
     ]
@@ -694,7 +700,7 @@ def test_before_kafka_4_voters_of_unknown_role_are_watched_but_not_restarted(
     # Kafka 4 lists fenced brokers, so the extra voters must be dedicated controllers.
     assert connect_registry(combined_cluster).warnings() == []
 
-    # Without ids, this simulates Kafka 3.9 with every broker in KRaft mode.
+    # Switch to Kafka 3.9. The call lists no brokers, so none of them is in ZooKeeper mode.
     combined_cluster.keep_in_zookeeper_mode()
     registry = connect_registry(combined_cluster)
     nodes = registry.brokers()
@@ -708,7 +714,9 @@ def test_before_kafka_4_voters_of_unknown_role_are_watched_but_not_restarted(
 
 
 def test_fenced_broker_stays_fenced_if_a_3_9_source_cannot_report_it(kafka: FakeCluster) -> None:
-    """During an upgrade to Kafka 4, only some brokers can list fenced brokers."""
+    """Broker 1 is fenced during an upgrade to Kafka 4. A Kafka 3.9 broker omits fenced brokers from
+    its response. The tool must remember that broker 1 is fenced until a response lists it as
+    active."""
     kafka.set_state(fenced=frozenset({1}))
     # Broker 2 still runs Kafka 3.9. Observing broker 3 makes the registry query broker 2.
     kafka.set_state(2, versions={"DescribeCluster": 1})
@@ -731,7 +739,7 @@ def connect_during_migration(kafka: FakeCluster, on_zookeeper: Sequence[int]) ->
 
 
 def report_a_constant_controller_id(kafka: FakeCluster) -> None:
-    """Respond as under ZooKeeper. Under KRaft, each response has a random controller id."""
+    """Make the brokers always name the same controller, as they do in a ZooKeeper cluster."""
     kafka.set_state(next_controller_ids=[])
 
 
@@ -809,16 +817,19 @@ def test_unresponsive_broker_is_not_assumed_to_be_in_zookeeper_mode(
 
 
 def test_a_cluster_with_a_broker_in_kraft_mode_is_not_on_zookeeper(kafka: FakeCluster) -> None:
+    """The tool refuses --bootstrap-server for a cluster that ZooKeeper manages. One broker in KRaft
+    mode proves that KRaft manages this cluster, so the connection must succeed."""
     kafka.keep_in_zookeeper_mode(1, 2)  # only broker 3 is in KRaft mode
     # The controller id never changes, which would otherwise indicate ZooKeeper.
     kafka.set_state(next_controller_ids=[])
-    # Connecting to a ZooKeeper cluster would raise. Controller 101 leads the fake quorum.
+    # Controller 101 leads the fake quorum.
     assert connect_registry(kafka).controller() == 101
 
 
 def test_down_brokers_are_not_assumed_to_be_in_zookeeper_mode(kafka: FakeCluster) -> None:
-    """Only brokers in KRaft mode can describe the quorum. An error about the quorum therefore shows
-    that the stopped brokers are still treated as KRaft brokers."""
+    """All three brokers run in KRaft mode, and then stop. The tool must remember their mode. It
+    does not request the quorum from brokers in ZooKeeper mode, so the failed quorum request shows
+    that it still treats them as KRaft brokers."""
     registry = connect_during_migration(kafka, on_zookeeper=())
     for node_id in 1, 2, 3:
         kafka.nodes[node_id].stop()
@@ -920,7 +931,12 @@ def test_membership_during_a_migration_follows_the_listener(
     unresponsive_ids: Sequence[int],
     expected_presences: list[Presence],
 ) -> None:
-    """The cluster has brokers 1 to 3. `expected_presences` is for brokers 1 and 2."""
+    """Of brokers 1 to 3, those in `on_zookeeper` are still in ZooKeeper mode. `expected_presences`
+    has the results for brokers 1 and 2.
+
+    The tool reads membership from the KRaft brokers. It falls back to the other brokers only if no
+    KRaft broker has an open port. In that fallback, a listed broker is ABSENT if its port is
+    closed, and UNKNOWN if it does not respond."""
     registry = connect_during_migration(kafka, on_zookeeper)
     for node_id in stopped_ids:
         kafka.nodes[node_id].stop()

@@ -10,7 +10,7 @@ from kafka_rolling_restart.registry.kafka.lag import measure_lag
 from tests.support.fakes.kafka import FakeCluster, FakeLog
 
 LAGGING_PARTITION = Partition("t", 0, replicas=(1, 2, 3), isr=(1,), leader=1)
-UNSUPPORTED = -1  # as an API version, it makes the fake node omit that API
+UNSUPPORTED = -1  # the fake node does not offer an API whose version is set to this
 
 
 @pytest.fixture
@@ -61,10 +61,12 @@ def measure_follower_lag(cluster: FakeCluster, *partitions: Partition) -> dict[R
 def test_lag_is_the_offset_difference_and_a_proportional_share_of_the_log_size(
     cluster: FakeCluster, leader_log: FakeLog, expected_lag: Lag
 ) -> None:
+    """The follower is at offset 40, so it is 60 records behind a leader at offset 100. The tool
+    estimates the lag in bytes from the fraction of the leader's current log that the follower
+    lacks. For example, 60 of 80 records in a log of 800 bytes are 600 bytes."""
     cluster.set_state(1, logs={("t", 0): leader_log})
     partition = Partition("t", 0, replicas=(1, 2, 3), isr=(1, 2), leader=1)
 
-    # The log of broker 3 ends at offset 40.
     assert measure_follower_lag(cluster, partition) == {("t-0", 3): expected_lag}
 
 

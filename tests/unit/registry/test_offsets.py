@@ -16,7 +16,7 @@ from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinato
 from tests.support.fakes.kafka import FakeCluster, FakeConsumerGroup, FakeLog, FakePartition
 
 TIMEOUT_S = 10.0
-UNSUPPORTED = -1  # as an API version, it makes the fake node omit that API
+UNSUPPORTED = -1  # the fake node does not offer an API whose version is set to this
 # The highest version of each request, by Kafka release. The fake's default is Kafka 4.1.
 VERSIONS = {
     "0.10.2": {"Metadata": 2, "ListOffsets": 1, "ListGroups": 0, "OffsetFetch": 2},
@@ -87,6 +87,8 @@ def test_deleted_topic_is_left_out_and_not_created_again(
 
 @pytest.mark.parametrize("cluster", ["4.1"], indirect=True)
 def test_slow_metadata_is_requested_only_once(cluster: FakeCluster, source: BrokerOffsets) -> None:
+    """The metadata of a large cluster is expensive to decode. The tool therefore waits for a slow
+    broker, instead of also querying another one after PATIENCE_S."""
     # Broker 1 is so slow that any other broker would respond first, if it were queried.
     cluster.set_state(1, delay_s=2 * PATIENCE_S)
     assert source.leaders(topics=None, timeout=TIMEOUT_S).keys() == TOPICS.keys()

@@ -15,7 +15,7 @@ LITERAL = 3
 PREFIXED = 4
 DENIED = "TOPIC_AUTHORIZATION_FAILED"
 TIMEOUT_S = 10.0
-UNSUPPORTED = -1  # as an API version, it makes the fake node omit that API
+UNSUPPORTED = -1  # the fake node does not offer an API whose version is set to this
 
 
 class AllowEveryoneSession(Session):
@@ -70,11 +70,13 @@ def test_before_kafka_2_0_the_acls_are_also_read(node: FakeKafka) -> None:
 def test_unreadable_acls_are_an_error_only_if_access_is_open_by_default(
     node: FakeKafka,
 ) -> None:
-    """If access is open by default, only the ACLs show which topics are hidden from the tool."""
+    """The tool is not allowed to list the ACLs. If the cluster allows access by default, only that
+    list shows which topics are hidden, so the tool asks for the permission. If the cluster denies
+    access by default, the tool can test its access with a made-up topic instead."""
     node.state.errors = {"DescribeAcls": "CLUSTER_AUTHORIZATION_FAILED"}
     assert suggested_acl_options(node) == "--operation Describe --cluster"
 
-    # A denied group shows that the cluster denies access by default.
+    # The tool also queries a made-up group. A denial shows that access is denied by default.
     node.state.errors["DescribedGroup"] = "GROUP_AUTHORIZATION_FAILED"
     assert KafkaClient(KafkaAccess(), Clock()).metadata(node.address, TIMEOUT_S).unknown == ""
 

@@ -18,7 +18,7 @@ SHRUNK_ISR = Replicas(assigned=(1, 2, 3), in_sync=(1, 2))
 
 
 class BrokersWithFixedSources(Brokers):
-    """Brokers that always read the metadata from the first ``count`` of them."""
+    """A `Brokers` client that always reads the metadata from the first ``count`` brokers."""
 
     def __init__(self, kafka: FakeCluster, count: int = 1) -> None:
         clock: Any = WorldClock()
@@ -76,8 +76,9 @@ def test_placement_lists_the_replicas_that_a_reassignment_removes(kafka: FakeClu
 
 
 def test_failed_reassignment_request_is_an_error_only_with_kraft(kafka: FakeCluster) -> None:
-    """ListPartitionReassignments times out. A health check tolerates that in a ZooKeeper cluster,
-    but reports the state of a KRaft cluster as unknown."""
+    """The request that lists reassignments times out. With KRaft, the tool requires a response from
+    the active controller, so the cluster state becomes unknown. With ZooKeeper, the request is
+    optional, so the health check ignores the failure."""
     kafka.set_state(errors={"ListPartitionReassignments": "REQUEST_TIMED_OUT"})
     zookeeper_brokers = BrokersWithFixedSources(kafka)
     kraft_brokers = Brokers(
@@ -119,7 +120,9 @@ def test_min_isr_is_read_only_for_topics_where_it_matters(kafka: FakeCluster) ->
 
 
 def test_loading_coordinator_that_took_over_groups_is_reported(kafka: FakeCluster) -> None:
-    """Brokers 1 and 3 lead __consumer_offsets, so either may have taken over broker 2's groups."""
+    """Broker 2 was restarted, so its consumer groups may have moved. The tool therefore queries the
+    leaders of __consumer_offsets, which are brokers 1 and 3. Only broker 3 says that it is still
+    loading groups."""
     partitions = [
         FakePartition(replicas=(1, 2, 3), isr=(1, 2, 3), leader=leader) for leader in (1, 3)
     ]
@@ -132,7 +135,8 @@ def test_loading_coordinator_that_took_over_groups_is_reported(kafka: FakeCluste
 
 
 def test_broker_level_min_isr_is_the_highest_of_all_brokers(kafka: FakeCluster) -> None:
-    """Brokers disagree during a roll that changes min.insync.replicas in their properties files."""
+    """Brokers have different values while a roll changes min.insync.replicas. Any replica may
+    become the leader after a stop, so the tool uses the highest value. Broker 2 is unreachable."""
     kafka.set_state(inherits_min_isr={"clicks"}, min_isr={"views": 1, "clicks": 1})
     kafka.set_state(3, min_isr={"views": 1, "clicks": 2})
     kafka.cut_off = {2}
@@ -146,6 +150,9 @@ def test_broker_level_min_isr_is_the_highest_of_all_brokers(kafka: FakeCluster) 
 
 
 def test_min_isr_is_sampled_in_a_large_cluster_restarted_brokers_first() -> None:
+    """The topic inherits its min ISR from the brokers, whose values may differ. The tool queries a
+    sample of the 90 brokers and uses the highest value. The sample must include broker 70, because
+    its restart may have changed its value."""
     with FakeCluster(count=90) as kafka:
         kafka.set_state(
             topics={"clicks": (LAGGING_PARTITION,)},
@@ -192,8 +199,11 @@ def test_requests_use_the_callers_timeout(kafka: FakeCluster) -> None:
 def test_down_or_stopping_brokers_are_queried_only_as_a_last_resort(
     kafka, fenced_ids, stopping_ids, expected_ids
 ):
-    """`others` picks which of brokers 1 to 3 to query. It appends the stopping brokers if fewer
-    than half of the unfenced brokers would remain."""
+    """`others` chooses which of brokers 1 to 3 to query. It normally skips fenced brokers and
+    brokers that are about to stop.
+
+    If fewer than half of the unfenced brokers remain, those few may be new to the cluster. The
+    stopping brokers are then added at the end. If all brokers are fenced, all are queried."""
     brokers = BrokersWithFixedSources(kafka)
     brokers.fenced = frozenset(fenced_ids)
     assert brokers.others(stopping_ids) == expected_ids
@@ -257,6 +267,9 @@ LEADER_THROTTLE = "leader.replication.throttled.replicas"
 def test_a_throttle_is_left_over_if_its_topic_is_not_being_reassigned(
     kafka: FakeCluster, changes: dict[str, Any], expected: dict[str, tuple[str, ...]]
 ) -> None:
+    """Both topics have a replication throttle before `changes` is applied. A reassignment needs its
+    throttle, so the tool reports only topics that are known to have no reassignment. In the "no
+    ACL" case, the tool cannot read any setting of "clicks"."""
     configs = {
         "clicks": {FOLLOWER_THROTTLE: "0:3", LEADER_THROTTLE: "*"},
         "views": {FOLLOWER_THROTTLE: "", LEADER_THROTTLE: "0:1"},

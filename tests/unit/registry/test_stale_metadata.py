@@ -50,7 +50,9 @@ def harness() -> Iterator[StaleMetadataHarness]:
 
 
 def test_just_finished_reassignment_is_not_under_replication(harness: StaleMetadataHarness) -> None:
-    """The KRaft controller has finished the reassignment, but the brokers' metadata is stale."""
+    """A reassignment has just removed broker 3 from clicks-0. The brokers' stale metadata still
+    lists that replica, so the partition looks under-replicated. The check must read the metadata
+    again before it reports the partition."""
     stale_topics = {"clicks": (FakePartition(replicas=ALL_BROKERS, isr=(1, 2), leader=1),)}
     harness.set_topics(stale_topics)
     for node in harness.nodes.values():
@@ -68,8 +70,9 @@ def test_just_finished_reassignment_is_not_under_replication(harness: StaleMetad
 def test_lagging_replica_without_a_reassignment_is_reported_at_once(
     harness: StaleMetadataHarness,
 ) -> None:
-    """The harness heals the partition during a wait, so the report shows that the check
-    did not wait."""
+    """A health check may wait for newer metadata during a reassignment. There is no reassignment
+    here, so it must not wait. The harness would put broker 2 back in sync during a wait, and the
+    partition would then not be reported."""
     harness.set_topics({"clicks": (FakePartition(replicas=(1, 2), isr=(1,), leader=1),)})
     assert harness.under_replicated_names() == ["clicks-0"]
 

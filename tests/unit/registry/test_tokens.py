@@ -172,8 +172,9 @@ def test_a_token_is_renewed_shortly_before_it_expires(client: OAuthClient) -> No
 
 
 def test_a_failed_renewal_keeps_the_token_until_it_expires(client: OAuthClient) -> None:
-    """Renewal is due at 80 s. A failure is cached for 8 s, so the endpoint gets requests only at 0,
-    80, 99 and 110 s."""
+    """Token t1 is due for renewal at 80 s and expires at 100 s. The renewals at 80 s and 99 s fail.
+    The client caches each failure for 8 s, so it sends no request at 81 s or 100 s. The renewal at
+    110 s succeeds."""
     responses = (
         token_response("t1", expires_in=100),
         http_response(429),
@@ -283,7 +284,9 @@ def health_checker(client: OAuthClient) -> Iterator[Checker]:
 
 @pytest.mark.parametrize("status", [400, 401, 403])
 def test_rejected_credentials_end_the_wait_for_health(client: OAuthClient, status: int) -> None:
-    """A check that raises ends the wait, whereas one that returns reasons would be repeated."""
+    """The token endpoint rejects the credentials. The health check must raise an exception, which
+    ends the wait for health. If it returned an unhealthy verdict instead, the tool would keep
+    retrying."""
     with (
         token_endpoint(http_response(status, error="invalid_client")) as endpoint,
         health_checker(client.configure(endpoint.url)) as checker,
@@ -318,7 +321,8 @@ def test_kafka_is_not_blamed_for_an_unavailable_endpoint(client: OAuthClient) ->
 
 
 def test_a_rejected_renewal_keeps_the_token_and_is_tried_again(client: OAuthClient) -> None:
-    """The renewals at 80 s and 100 s are rejected. Token t1 expires at 100 s."""
+    """The endpoint rejects the renewals at 80 s and 100 s. The client keeps using token t1 until it
+    expires at 100 s. The next renewal, at 110 s, succeeds."""
     responses = (
         token_response("t1", expires_in=100),
         http_response(401),

@@ -369,8 +369,9 @@ class SlowConnection(SimulatedConnection):
 def test_the_first_connection_is_waited_for_unless_every_server_refuses(
     reasons: dict[str, str], expected_wait_s: float, expected_message: str
 ) -> None:
-    """`reasons` has the latest errors of servers a and b. The connection timeout is 10 s, but the
-    wait ends after 0.3 s if both servers refuse."""
+    """The client tries to connect to servers a and b. `reasons` has the latest error of each
+    server. The tool normally waits for the whole connection timeout of 10 s. If both servers refuse
+    the connection, it gives up after 0.3 s."""
     world = make_zookeeper_world()
     started_at = world.clock.now()
 
@@ -383,14 +384,15 @@ def test_the_first_connection_is_waited_for_unless_every_server_refuses(
 
 
 def test_refusal_leaves_time_to_try_the_servers_next_address() -> None:
-    """A host name may resolve first to an IPv6 address on which ZooKeeper does not listen."""
+    """Both servers refuse the first attempt. A host name may have a second address that works, such
+    as IPv4 after IPv6. The tool therefore waits briefly before it gives up."""
     # This does not raise, because the connection succeeds within the 0.3 s allowed after refusals.
     SlowConnection(make_zookeeper_world(), {"a": REFUSED, "b": REFUSED}, takes_s=0.2).connect()
 
 
 def test_one_thread_reconnects_and_the_others_keep_their_timeout() -> None:
-    """Reconnecting takes 5 s. A second request arrives after 1 s, and waits only for
-    its own 2 s."""
+    """One request starts a reconnection that takes 5 s. A second request arrives 1 s later, with a
+    timeout of 2 s. The second request must time out, and the first must still succeed."""
     world = make_zookeeper_world()
     server_errors = {}
     connection = SlowConnection(world, server_errors, takes_s=5)

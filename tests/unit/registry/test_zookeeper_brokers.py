@@ -114,8 +114,11 @@ def test_kraft_controller_request_uses_the_timeout_of_the_check(harness: ZooKeep
 
 
 def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(harness: ZooKeeperHarness) -> None:
-    """With `node=None`, a broker has no registration in ZooKeeper. Only broker 1 responds in KRaft
-    mode, and broker 9 does not exist."""
+    """`node=None` means that a broker is not registered in ZooKeeper. During a migration, such a
+    broker is still present if it responds in KRaft mode.
+
+    Only broker 1 does so. Broker 2 does not respond, broker 3 is in ZooKeeper mode, and broker 9
+    does not exist."""
     harness.registry._is_migrating = True
     # Brokers 1 and 2 switch to KRaft mode.
     harness.kafka.keep_in_zookeeper_mode(3)
@@ -147,8 +150,9 @@ def test_a_broker_that_left_zookeeper_for_kraft_is_not_down(harness: ZooKeeperHa
 def test_unusable_listeners_get_a_warning_about_the_lost_checks(
     harness: ZooKeeperHarness, silent_ids: tuple[int, ...], broker_count: int, expected_message: str
 ) -> None:
-    """`_try_kafka` is the startup check of the listeners. The harness has addresses for
-    3 brokers."""
+    """At startup, `_try_kafka` checks whether the tool can query the brokers. If it cannot, the
+    tool warns and disables the checks that use the Kafka protocol. The harness has addresses for 3
+    brokers, so a `broker_count` of 5 leaves 2 brokers without a listener."""
     harness.silence(*silent_ids)
     (warning,) = harness.registry._try_kafka(broker_count)
     assert warning.code == "kafka-protocol-unavailable"
@@ -194,6 +198,8 @@ MULTI_LISTENER_REGISTRATION = {
     ],
 )
 def test_listener_is_chosen_by_security_protocol(registration, protocol, expected_address):
+    """MULTI_LISTENER_REGISTRATION has a SASL_SSL listener at in1:9093 and a PLAINTEXT listener at
+    [::1]:9092. Its SSL listener has the invalid port "x"."""
     addresses = kafka_addresses(json.dumps(registration).encode(), protocol)
     assert list(addresses.values()) == ([expected_address] if expected_address else [])
 
@@ -201,7 +207,8 @@ def test_listener_is_chosen_by_security_protocol(registration, protocol, expecte
 def test_responding_listener_is_chosen_if_two_match_the_protocol(
     harness: ZooKeeperHarness,
 ) -> None:
-    """A firewall may block the inter-broker listener."""
+    """Each broker has two PLAINTEXT listeners. The REPLICATION port is closed, as if by a firewall,
+    so the tool must choose CLIENT."""
     with socket.socket() as closed_socket:
         closed_socket.bind(("127.0.0.1", 0))
         for broker_id, (host, port) in harness.brokers.addresses.items():
@@ -238,8 +245,9 @@ def test_each_broker_is_queried_on_its_own_listener_if_none_is_shared(
 def test_a_check_reads_no_registration_unless_the_controller_is_new(
     harness: ZooKeeperHarness,
 ) -> None:
-    """The controller is a known broker, and later there is none. Neither health check needs a
-    broker's registration, so both succeed (`unknown` has no error) although none can be read."""
+    """A health check reads a broker's registration only if the controller is a new broker. Here,
+    the controller is first a known broker, and then there is no controller. Both checks must
+    succeed without reading a registration."""
     # Make any attempt to read a registration fail.
     harness.ensemble.get_async = None
     assert harness.state().unknown == ""
@@ -287,7 +295,8 @@ def test_briefly_unresponsive_brokers_are_retried_at_startup(
 
 
 def test_out_of_sync_broker_need_not_respond(harness: ZooKeeperHarness) -> None:
-    """A restart may be exactly what that broker needs."""
+    """Broker 2 is out of sync and does not respond. A restart may repair such a broker, so the
+    startup check of the listeners does not require a response from it."""
     lagging_partition = FakePartition(replicas=(1, 2, 3), isr=(1, 3), leader=1)
     harness.kafka.set_state(topics={"orders": (lagging_partition,)})
     harness.silence(2)

@@ -37,8 +37,8 @@ def placement_of(replicas: Replicas, min_in_sync: int | None = 2) -> Placement:
 def test_a_partition_without_a_spare_replica_tolerates_no_restart(
     replication_factor, min_isr, has_no_spare
 ):
-    """A min ISR of None is unknown. In that case, only a single replica is treated as
-    having no spare."""
+    """A partition has a spare replica if it still meets min ISR with one broker down. If min ISR is
+    unknown (None), the tool assumes that any partition with two or more replicas has a spare."""
     assert never_tolerates(replication_factor, min_isr) is has_no_spare
 
 
@@ -154,7 +154,8 @@ def test_stop_must_leave_every_partition_at_min_isr(replicas, stopped_ids, is_sa
 
 
 def test_all_new_replicas_of_a_reassignment_are_not_stopped_together() -> None:
-    """The reassignment could finish just before the stop, and leave only the new replicas."""
+    """A partition is moving from brokers 3 and 4 to brokers 1 and 2. The move could finish just
+    before the stop. Stopping both new brokers would then take the partition offline."""
     replicas = Replicas(assigned=FOUR_BROKERS, in_sync=(3, 4), removing=(3, 4), adding=(1, 2))
     placement = placement_of(replicas, min_in_sync=1)
 
@@ -163,8 +164,8 @@ def test_all_new_replicas_of_a_reassignment_are_not_stopped_together() -> None:
 
 
 def test_margin_blocks_a_stop_that_min_isr_allows() -> None:
-    """The stop leaves one replica in sync. A margin of 1 (--isr-margin) requires min
-    ISR plus one."""
+    """Stopping broker 1 leaves one replica in sync, which meets the min ISR of 1. With --isr-margin
+    1, the tool requires two replicas, so it blocks the stop."""
     placement = placement_of(Replicas(assigned=THREE_BROKERS, in_sync=(1, 2)), min_in_sync=1)
     assert not blocking_partitions(batch=[1], placement=placement)
     assert blocking_partitions(batch=[1], placement=placement, margin=1)

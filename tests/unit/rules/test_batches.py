@@ -88,9 +88,13 @@ QUORUM_LED_BY_1 = Quorum(
 def test_batch_has_nodes_of_one_kind_that_can_be_stopped_together(
     plan, placement, quorum, expected_batch
 ):
-    """The racks hold brokers 1 and 4, 2 and 5, and 3 and 6. RACK_AWARE_PLACEMENT has one replica
-    per rack, and an empty placement restricts nothing. The voters are nodes 1 to 3, and a batch may
-    include only one of them."""
+    """A batch starts with the first node of the plan that can be stopped. The tool adds nodes from
+    the same rack, and then from other racks, up to a total of four. The racks are (1, 4), (2, 5)
+    and (3, 6).
+
+    RACK_AWARE_PLACEMENT has one replica per rack, so only one rack may be down. An empty placement
+    restricts nothing. In QUORUM_LED_BY_1, nodes 1 to 3 are voters, and only one of them may be
+    down. CONTROLLERS also has the ids 1 to 3. ON_ONE_HOST has brokers 1 and 2."""
     assert next_batch(plan, placement, quorum, max_unavailable=4) == expected_batch
 
 
@@ -106,8 +110,9 @@ def test_batch_has_nodes_of_one_kind_that_can_be_stopped_together(
 def test_prediction_reports_how_many_replicas_a_batch_leaves_in_sync(
     min_in_sync, margin, expected_in_sync
 ):
-    """A batch leaves min ISR plus the margin in sync. The default margin keeps at least two
-    replicas, and an unknown min ISR keeps all but one."""
+    """Brokers 1 to 4 each have a replica of the same partition. A batch must leave `min_in_sync +
+    margin` of these replicas in sync. With the default margin (None), it must leave min ISR, but at
+    least two replicas. If min ISR is unknown (None), it may stop only one replica."""
     partitions = tuple(Replicas(assigned=ids, in_sync=ids) for ids in [(1, 2, 3, 4), (5, 6, 7, 8)])
     # A topic with only two replicas is left out of the reported count.
     two_replica_topic = Topic("pairs", (Replicas(assigned=(1, 9), in_sync=(1, 9)),))
@@ -130,8 +135,11 @@ def test_prediction_reports_how_many_replicas_a_batch_leaves_in_sync(
     ],
 )
 def test_predicted_batch_ends_at_the_last_canary(canary_count, expected_batches):
-    """Without canaries, each batch is one rack: (1, 4), (2, 5) and (3, 6). A batch is cut short if
-    the last canary is its first broker. The prediction assumes that lagging replicas catch up."""
+    """Without canaries, the batches are the racks (1, 4), (2, 5) and (3, 6). The first
+    `canary_count` brokers to restart are canaries, and they never share a batch with other brokers.
+    A count of 1 or 3 therefore splits a rack.
+
+    UNDER_MIN_ISR_TOPIC has no effect, because the prediction assumes that all replicas catch up."""
     placement = Placement((*RACK_AWARE_PLACEMENT.topics, UNDER_MIN_ISR_TOPIC))
     prediction = predict_batches(SIX_BROKERS, placement, max_unavailable=2, canary=canary_count)
     assert prediction.batches == expected_batches

@@ -125,8 +125,9 @@ def test_an_expired_certificate_is_only_a_warning_if_the_restart_may_be_harmless
 def test_an_expired_certificate_between_nodes_must_be_in_every_trust_store(
     ca: CertificateAuthority, is_pinned_by_peer: bool
 ) -> None:
-    """Java accepts an expired certificate that is pinned, that is, listed in the trust
-    store itself."""
+    """A node presents an expired certificate to its peer. Java accepts an expired certificate if
+    the trust store contains that exact certificate ("pins" it). The tool therefore allows the
+    restart only if the peer also pins the certificate."""
 
     def node_that_pins(chain: Chain, pinned: Chain) -> NodeTls:
         store = Store("the trust store", certificates=(*chain_of(ca.file), *pinned))
@@ -227,8 +228,9 @@ def test_certificate_that_does_not_cover_the_advertised_host_is_a_warning(
 def test_store_overridden_by_a_dynamic_setting_is_unchecked(
     ca: CertificateAuthority, dynamic_settings: dict[str, str | None], is_checked: bool
 ) -> None:
-    """Listener A has an expired certificate in /keys, which is a problem only if that
-    store is checked."""
+    """Listener A has an expired certificate in the key store /keys. The tool skips that store if a
+    dynamic setting changes its location or password. A setting that names the same file, or another
+    listener, does not override the store. The tool then reports the expiry."""
     tls = node_with_certificate(issue_chain(ca, days=-1))
     verdict = judge_node(without_overridden(tls, dynamic_settings))
 
@@ -335,8 +337,9 @@ def test_only_certificates_that_a_peer_verifies_must_be_trusted(
 
 
 def test_expiry_is_urgent_but_a_wrong_name_is_not(ca: CertificateAuthority) -> None:
-    """Clients may not verify host names, and an urgent warning makes cron send mail on every
-    roll."""
+    """The certificate expires soon and does not match the advertised host. An urgent warning makes
+    cron send mail on every roll. The wrong name does not justify that, because it is harmless to
+    clients that do not verify host names."""
     # The certificate is for the host "broker", and has 10 of its 100 days left.
     tls = replace(
         node_with_certificate(issue_chain(ca), advertised_host="other"),
@@ -375,15 +378,19 @@ OTHER_STORE = {"listener.name.a.ssl.keystore.location": "/other"}
 def test_failed_listener_is_refused_unless_a_dynamic_store_may_replace_its_own(
     tls: NodeTls, dynamic_settings: dict[str, str | None] | None, expected_codes: Codes
 ) -> None:
-    """According to its file, a listener has no key store (NO_KEY), or one that Kafka cannot load
-    (REJECTED). That is a problem, which blocks the restart, unless a dynamic setting may supply
-    another store (OTHER_STORE)."""
+    """The properties file gives a listener no key store (NO_KEY), or a store that Kafka cannot load
+    (REJECTED). Both are problems, which block the restart.
+
+    Neither blocks the restart if a dynamic setting supplies another store (OTHER_STORE). If the
+    dynamic settings are unknown (None), they may supply a missing store, so NO_KEY is only a
+    warning."""
     assert verdict_codes(without_overridden(tls, dynamic_settings)) == expected_codes
 
 
 def test_expired_inter_broker_certificate_keeps_its_own_code(ca: CertificateAuthority) -> None:
-    """Kafka's rejection alone would be "configuration-broken", but the expiry is the better
-    explanation."""
+    """Kafka rejects an expired inter-broker certificate. The tool normally reports a rejection as
+    "configuration-broken". Here, it reports only the invalid certificate, because that is the more
+    specific cause."""
     tls = node_with_certificate(
         issue_chain(ca, days=-1), is_internal=True, rejection="PKIX path validation failed"
     )
@@ -394,7 +401,9 @@ def test_expired_inter_broker_certificate_keeps_its_own_code(ca: CertificateAuth
 def test_controller_certificate_needs_the_client_auth_usage(
     ca: CertificateAuthority, is_required: bool
 ) -> None:
-    """Controllers connect to each other, so each also presents its certificate as a client."""
+    """The controller's certificate is valid only for server authentication. Controllers also
+    connect to each other as clients, so the tool warns if the listener requires a client
+    certificate."""
     chain = chain_of(ca.issue("controller", usage=ExtendedKeyUsageOID.SERVER_AUTH))
     tls = node_with_certificate(chain, is_internal=True, requires_client_certificate=is_required)
     assert verdict_codes(tls) == Codes(warnings=[AT_RISK] if is_required else [])

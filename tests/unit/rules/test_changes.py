@@ -72,7 +72,9 @@ def lost_lines(before, after, planned=None):
 
 @pytest.mark.parametrize("setting", [hazard.setting for hazard in HAZARDS])
 def test_every_hazard_is_named_by_its_first_synonym(setting):
-    """Hazards are looked up by the first synonym, so one with a later name would never match."""
+    """A hazard describes a dangerous change to a setting. Some settings have several names, such as
+    log.retention.ms and log.retention.hours. The tool looks up hazards by the first of these names,
+    so it would miss a hazard that used another."""
     first_synonym = synonyms_of(setting)[0]
 
     assert setting == first_synonym, f"rename the hazard {setting} to {first_synonym}"
@@ -155,9 +157,10 @@ def test_edit_is_shown_and_data_loss_is_highlighted(old, new, expected_values, i
 
 
 def test_old_text_is_hidden_if_a_provider_may_have_supplied_it():
-    """The broker uses a config provider, so any text value may be a secret. The old rack is
-    therefore hidden, but the old thread count is shown. None is a value that Kafka does not
-    reveal."""
+    """The broker uses a config provider, so any text value may be a secret. The tool hides the old
+    rack, which is text. It shows the old thread count, which is a number.
+
+    "config.providers" is set, but Kafka hides its value and returns None."""
     old = running_settings({"config.providers": None, "broker.rack": "secret", IO_THREADS: "3"})
     new = next_settings(
         {"broker.rack": "a", IO_THREADS: "6"}, hidden=frozenset({"config.providers"})
@@ -236,7 +239,8 @@ def test_value_in_the_suggested_command_is_shell_quoted(value):
 
 
 def test_new_line_with_the_default_has_no_effect_under_a_dynamic_setting():
-    """The new line sets num.io.threads to 8, which is Kafka's default."""
+    """A new line sets num.io.threads to 8, which is Kafka's default. A dynamic setting of 5
+    overrides the file, so the tool reports that the line has no effect."""
     old = running_settings({}, num_io_threads=DynamicSetting(IO_THREADS, "5", is_cluster_wide=True))
     (change,) = compare(old, next_settings({IO_THREADS: "8"}))
     assert change.status is Status.NO_EFFECT
@@ -423,9 +427,15 @@ def test_edit_overridden_by_a_synonym_has_no_effect():
     ],
 )
 def test_only_a_lost_line_that_deletes_data_is_refused(old, new, expected_names):
-    """A line is lost if it is removed, or reset to a default in a file that looks replaced (another
-    line is gone, or the node id changed). Kafka's defaults are 168 hours of retention, the "delete"
-    policy, and 10080 minutes of offsets retention."""
+    """The properties file changes from `old` to `new`. The tool refuses the restart if a line is
+    lost and Kafka would lose data as a result. A deliberate edit is allowed.
+
+    A line is lost if it was removed. It is also lost if it has a default or sample value in a file
+    that looks replaced. A file looks replaced if, for example, another line is gone or the node id
+    has changed.
+
+    By default, Kafka uses the "delete" policy, keeps records for 168 hours, and keeps offsets for
+    10080 minutes."""
     refused_lines = lost_lines(running_settings(old), next_settings(new))
     assert [line.line for line in refused_lines] == [
         f"{name}={old[name]}" for name in expected_names
@@ -444,8 +454,9 @@ def test_only_a_lost_line_that_deletes_data_is_refused(old, new, expected_names)
     ],
 )
 def test_adding_the_suggested_line_resolves_the_refusal(old, new):
-    """`intended` is the line that the refusal tells the operator to add if the change
-    is deliberate."""
+    """Each new file has lost a line, so the tool refuses the restart. The refusal suggests a line
+    (`intended`) that confirms the change as deliberate. The tool must accept the file once that
+    line is added."""
     (lost_line,) = lost_lines(running_settings(old), next_settings(new))
     name, value = lost_line.intended.split("=")
     assert not lost_lines(running_settings(old), next_settings(new | {name: value}))
@@ -461,8 +472,11 @@ def test_adding_the_suggested_line_resolves_the_refusal(old, new):
     ids=["plan showed no change", "plan showed the default", "plan showed the removed line"],
 )
 def test_change_that_the_plan_showed_is_not_refused_later(planned, is_lost):
-    """Retention is reset to its default (168) and another line is gone. Together, these suggest a
-    replaced file, unless the plan already showed one of them."""
+    """The new file resets the retention to Kafka's default of 168 hours, and also lacks IO_THREADS.
+    Together, these changes suggest that the file was replaced, so the tool refuses the restart.
+
+    `planned` is the file at the time of the plan. The tool accepts any change that the plan showed.
+    The other change alone does not cause a refusal."""
     before = running_settings({RETENTION_HOURS: "720", IO_THREADS: "3"})
     refused_lines = lost_lines(
         before, after=next_settings({RETENTION_HOURS: "168"}), planned=next_settings(planned)
@@ -527,9 +541,13 @@ def test_change_that_the_plan_showed_is_not_refused_later(planned, is_lost):
 def test_line_stays_lost_until_an_operator_sets_a_value(
     old, damaged_file, later_file, expected_still_lost
 ):
-    """`damaged_file` loses a line of `old`, and the broker is later found running with
-    `later_file`. A value that returns to Kafka's default is lost only if the file looks replaced.
-    The "reset" cases drop IO_THREADS to make it look that way."""
+    """A broker's properties file goes through three versions: `old`, `damaged_file` and
+    `later_file`. The damaged file has lost a line that protects data. The line stays lost until an
+    operator restores it or chooses a new value. A value that was already in the damaged file is not
+    such a choice.
+
+    The "reset" cases set the line to Kafka's default. The tool treats that as a loss only if the
+    whole file looks replaced, so these cases also remove IO_THREADS."""
     (lost_line,) = lost_lines(running_settings(old), next_settings(damaged_file))
     assert is_still_lost(lost_line, running_settings(later_file)) == expected_still_lost
 
@@ -553,8 +571,9 @@ def test_line_is_not_lost_if_a_config_provider_or_dynamic_setting_supplies_it():
     ],
 )
 def test_topic_with_its_own_value_is_not_at_risk(static, expected_topics):
-    """The broker's `static` line is lost. Retention does not affect a topic that is
-    only compacted."""
+    """The setting in `static` disappears from the broker's file. A topic is not at risk if it
+    overrides that setting. A topic whose policy is only "compact" is not at risk either, because
+    retention does not delete its records."""
     topics = {
         "plain": {},
         "both": {"cleanup.policy": "compact,delete"},
@@ -594,9 +613,10 @@ def test_outcome_separates_applied_missing_and_unplanned_changes():
 
 
 def test_value_from_a_config_provider_stays_hidden_after_the_restart():
-    """The rack and the thread count change on a broker with a config provider. Text may be a secret
-    from that provider, so only the number is reported. None is a value that Kafka does not
-    reveal."""
+    """The broker uses a config provider, so any text value may be a secret. A restart changes the
+    rack and the thread count. The tool reports only the thread count, because that is a number.
+
+    "config.providers" is set, but Kafka hides its value and returns None."""
     before = running_settings({"config.providers": None, "broker.rack": "old secret"})
     after = running_settings(
         {"config.providers": None, "broker.rack": "new secret", IO_THREADS: "6"}

@@ -127,8 +127,12 @@ DOWN_AND_START_RESTARTS = NODE_DOWN._replace(start_ends_node=True)
     ],
 )
 def test_guard_takes_over_in_the_expected_cases(facts, takes_over):
-    """After a failed restart, the guard on the node's host can take over and start the node.
-    `start_ends_node` means that the start command is a restart, which stops a running process."""
+    """The guard is a process on the node's host. After a failed restart, it can take over and start
+    the node. It does not take over if the node is up, or if repeated starts failed while the
+    cluster was available.
+
+    `start_ends_node` means that the start command is a restart, as in DOWN_AND_START_RESTARTS. The
+    guard then does not take over if that command could stop a running process."""
     assert guard_takes_over(facts) is takes_over
 
 
@@ -226,8 +230,9 @@ def test_controller_of_a_batch_is_stopped_only_if_the_gate_clears_it(result, mon
 
 @pytest.mark.parametrize(("response_time_s", "is_healthy"), [(2.5, True), (60.0, False)])
 def test_a_health_check_and_a_stop_agree_on_a_slow_listener(response_time_s, is_healthy):
-    """Broker 2 first responds at once, and then slows down. A ping may take 3 s longer
-    than usual."""
+    """Broker 2 responds to its first pings at once. The ping timeout is the usual response time
+    plus 3 s, so it becomes 3 s. The broker then slows down. Both the health check and the check
+    before a stop must accept a delay of 2.5 s and reject one of 60 s."""
     clock = WorldClock()
     delay_s = 0.0
 
@@ -268,8 +273,8 @@ def test_another_broker_that_is_shutting_down_blocks_a_stop(has_usable_listener)
 
 
 def test_member_that_refuses_connections_is_not_reported_as_having_left():
-    """Only broker 1 is restarted. It rejoins the cluster, and then its listener refuses
-    connections."""
+    """Broker 1 rejoins the cluster after its restart, and then its listener refuses connections.
+    The cluster still lists the broker, so the error must say that it stopped responding."""
     world = World(Schedule(THREE_BROKERS, registry=KRAFT, plan_size=1))
     original_serving = world.registry.serving
 
@@ -306,8 +311,9 @@ def test_member_that_refuses_connections_is_not_reported_as_having_left():
 def test_external_restart_aborts_the_run_only_if_the_lock_was_lost_at_the_time(
     restart_timing, expected_exit_code, expected_code
 ):
-    """The lock expires 8 s after the first stop. A restart by another process while the lock is
-    lost may be the work of a second run."""
+    """The run loses its lock 8 s after its first stop. Another process restarts a broker either
+    before or after that loss. A restart after the loss may come from a second run, so this run
+    aborts. After an earlier restart, the run takes the lock again and continues."""
     faults = (
         Fault(FaultKind.RESTARTED_EXTERNALLY, node_index=2, **restart_timing),
         Fault(FaultKind.LOCK_SESSION_EXPIRES, after_stop=1, delay_s=8),
@@ -370,13 +376,17 @@ ALL_CHECKS = [name_of(check) for check in GATE_CHECKS]
 def test_stale_checks_are_repeated_a_limited_number_of_times(
     usual_response_s, durations_s, expected_checks
 ):
-    """A slow check before a stop makes earlier results stale. All checks then run up to four times,
-    after which only the most time-critical ones are repeated.
+    """The checks before a stop run in a fixed order, and each result has a maximum age. The
+    relevant checks are node, cluster (20 s), metrics (15 s), partitions (10 s), listeners (6 s),
+    quorum (3 s) and lock.
 
-    The relevant checks run in this order, with these maximum ages: node, cluster (20 s), metrics
-    (15 s), partitions (10 s), listeners (6 s), quorum (3 s), lock. A usual response time of 3 s
-    doubles the ages, and 6 s quadruples them. Even then, a listener check older than 6 s is
-    repeated on its own."""
+    `durations_s` makes some checks slow, so earlier results may become stale. The tool then runs
+    all checks again, for at most four rounds in total. After that, it repeats only the most
+    time-critical checks.
+
+    A slow cluster gets higher maximum ages. They double if `usual_response_s` is 3 s, and quadruple
+    if it is 6 s. Even then, the tool repeats the listener check alone if its result is older than 6
+    s."""
     gate = Gate(GATE_CHECKS, streak_s=110, usual_s=usual_response_s)
     assert checks_run_until_clear(gate, durations_s) == expected_checks
 

@@ -166,7 +166,12 @@ class SingleBrokerCluster:
 def test_stale_reading_is_detected_and_the_next_fresh_one_is_accepted(
     uptime_ms, expected_age, next_check_at, next_uptime_ms
 ):
-    """After 10 s, the uptime should be 60,000 ms. Any shortfall is the age of the reading."""
+    """The broker's uptime is 50,000 ms at the first check, so it should be 60,000 ms at the check
+    10 s later. A lower uptime means that the reading is stale. For example, 52,000 ms makes the
+    reading 8 s old.
+
+    The third check is healthy, because the uptime has advanced at least as much as the clock since
+    the second check."""
     cluster = SingleBrokerCluster()
     assert cluster.check(at=0, uptime_ms=50_000) == HEALTHY
 
@@ -178,6 +183,8 @@ def test_stale_reading_is_detected_and_the_next_fresh_one_is_accepted(
 
 
 def test_cache_is_detected_under_frequent_polling() -> None:
+    """The tool detects cached metrics by an uptime that falls behind the clock. The uptime loses
+    only 0.5 s per check here, so the tool must consider the total difference."""
     cluster = SingleBrokerCluster()
     # Check every 0.5 s for 10 s, while the reported uptime never changes.
     verdicts = [cluster.check(at=index / 2, uptime_ms=50_000) for index in range(20)]
@@ -185,8 +192,8 @@ def test_cache_is_detected_under_frequent_polling() -> None:
 
 
 def test_cached_metrics_are_used_only_if_allowed_and_each_sample_once() -> None:
-    """The source caches its metrics for `max_age` seconds. An unchanged uptime means
-    the same sample."""
+    """The metrics source caches each sample for 300 s (`max_age`). The tool recognizes a repeated
+    sample by its unchanged uptime."""
     cluster = SingleBrokerCluster(allow_cached=True, max_age=300.0)
     assert cluster.check(at=100, uptime_ms=50_000) == HEALTHY
     # The same sample is not counted twice, and is unhealthy once it is older than max_age.
@@ -203,6 +210,8 @@ def test_cached_metrics_are_used_only_if_allowed_and_each_sample_once() -> None:
 
 
 def test_clock_drift_is_not_mistaken_for_a_cache() -> None:
+    """The tool suspects cached metrics if a broker's uptime falls behind the tool's own clock. It
+    must tolerate the gradual difference that a slow clock causes."""
     cluster = SingleBrokerCluster()
     # The broker's clock is 200 ppm slow, which adds up to 8.6 s in 12 hours.
     clock_rate = 1 - 200e-6
@@ -287,8 +296,11 @@ def test_unknown_verdict_neither_extends_nor_breaks_the_streak() -> None:
 def test_unhealthy_cluster_is_rechecked_before_the_interval_ends(
     unhealthy_count, check_duration_s, expected_pause_s
 ):
-    """The pause is the longest of 0.25 s, the check's duration, and a tenth of the unhealthy time
-    so far. However, the next check never starts more than one interval after the previous one."""
+    """After a failed check, the tool pauses for the longest of three times: 0.25 s, the duration of
+    the check, and a tenth of the unhealthy time so far.
+
+    The check and the pause together never exceed the 10 s interval. A check of 9.5 s therefore
+    leaves a pause of 0.5 s."""
     verdicts = [UNHEALTHY] * unhealthy_count + [HEALTHY]
     log = simulate_wait(verdicts, HealthRule(count=1, interval=10, limit=10_000), check_duration_s)
 
@@ -306,9 +318,11 @@ def test_unhealthy_cluster_is_rechecked_before_the_interval_ends(
     ],
 )
 def test_unhealthy_time_is_added_up_to_the_limit(verdicts, check_duration_s):
-    """Unhealthy time includes each failed check and the wait before it. Several 10 s waits
-    therefore reach the 30 s limit, as does one 30 s check. The error repeats the reason of
-    UNHEALTHY."""
+    """The wait fails after a total of 30 s of unhealthy time. That time includes each failed check
+    and the pause before it. The first case reaches the limit with several pauses of 10 s. The
+    second reaches it with one check of 30 s.
+
+    The expected message is the reason in the UNHEALTHY verdict."""
     with pytest.raises(NeverHealthy, match="broker 2 is not registered"):
         simulate_wait(verdicts, HealthRule(count=3, interval=10, limit=30), check_duration_s)
 
@@ -328,8 +342,9 @@ def test_time_in_suspend_does_not_count_towards_the_limit() -> None:
 
 
 def test_long_check_interval_is_not_mistaken_for_a_suspend() -> None:
-    """The 60 s before the failed check must count in full, and exceed the limit. If they were
-    treated as a suspend, only `longest_check` (30 s) would count."""
+    """The tool pauses for its 60 s interval, and the next check fails. The whole pause is unhealthy
+    time, so it exceeds the 50 s limit. If the tool mistook the pause for a system suspend, it would
+    count only 30 s (`longest_check`) and keep waiting."""
     with pytest.raises(NeverHealthy):
         simulate_wait(
             [HEALTHY, UNHEALTHY], HealthRule(count=3, interval=60, limit=50, longest_check=30)
@@ -355,8 +370,9 @@ def test_cluster_that_is_unhealthy_only_between_checks_reaches_the_limit() -> No
 
 
 def test_time_limit_resets_while_replicas_catch_up() -> None:
-    """`counts` has the number of under-replicated partitions at each failed check. The wait
-    continues while that number keeps falling. The initial 0 must not hide the later progress."""
+    """The time limit starts over whenever the number of under-replicated partitions falls to a new
+    low. `counts` has that number for each failed check. The initial 0 must not be treated as the
+    low, because no later count could fall below it."""
 
     def under_replicated_verdicts(counts: list[int]) -> list[Verdict]:
         snapshots = [Snapshot(at=0.0, under_replicated=count) for count in counts]
@@ -365,8 +381,7 @@ def test_time_limit_resets_while_replicas_catch_up() -> None:
     rule = HealthRule(count=1, interval=10, limit=20)
     catching_up = under_replicated_verdicts(counts=[0, 9, 7, 7, 5, 3, 3, 1])
     log = simulate_wait([*catching_up, HEALTHY], rule, check_duration_s=9)
-    # Nine checks of 9 s far exceed the 20 s limit, which starts over whenever the count hits a new
-    # low.
+    # The wait lasted for nine checks of 9 s each, far beyond the 20 s limit.
     assert log.end_times[-1] > CLOCK_START + 80
 
     stalled = under_replicated_verdicts(counts=[0, 9, 7, 7, 7])
@@ -463,8 +478,8 @@ NO_BROKER_IS_CONTROLLER = two_readings(broker_1=BROKER_METRICS)
 
 
 def test_expected_number_of_active_controllers_is_healthy() -> None:
-    """With ZooKeeper, one broker must report being the active controller, if metrics are read at
-    all. During a migration that KRaft leads, no broker may."""
+    """With ZooKeeper, the metrics must show exactly one broker as the active controller. Once KRaft
+    takes over during a migration (MIGRATING_STATE), they must show no such broker."""
     # With KRaft, no broker has to report being the controller.
     assert verdict_for(KRAFT_STATE) == HEALTHY
     assert verdict_for(KRAFT_STATE, BROKER_1_IS_CONTROLLER) == HEALTHY
@@ -673,8 +688,11 @@ def with_metadata_lags_ms(*lags_ms: int) -> list[Metrics]:
     ],
 )
 def test_controller_metrics_are_judged_unless_cached(controller_metrics, expected_reason):
-    """The metrics belong to controllers 101, 102 and 103, in that order. The 60 s limit applies to
-    the difference between their lags. An empty reason means healthy."""
+    """`controller_metrics` lists the metrics of controllers 101, 102 and 103, in that order. An
+    empty `expected_reason` means that the cluster is healthy.
+
+    In an idle cluster, the reported metadata lag can be large without a fault. The tool therefore
+    applies its 60 s limit to the difference between the controllers' lags."""
     readings = {
         node_id: MetricsReading(asked_at=100, answered_at=100, metrics=metrics)
         for node_id, metrics in zip(CONTROLLERS, controller_metrics, strict=False)

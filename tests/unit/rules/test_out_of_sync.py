@@ -68,7 +68,9 @@ def state_with(*under_replicated: Partition) -> ClusterState:
 def test_partitions_do_not_block_the_restart_of_the_broker_they_all_wait_for(
     under_replicated, pending_ids, expected_broker_id
 ):
-    """Every partition has replicas on brokers 1 to 3. `pending_ids` have yet to be restarted."""
+    """If all under-replicated partitions wait for the same broker, a restart of that broker may
+    repair them. The tool therefore ignores these partitions if that broker has yet to be restarted
+    (`pending_ids`). Every partition has replicas on brokers 1 to 3."""
     filtered_state = without_ignored(
         state_with(*under_replicated), accepted={}, next_ones=pending_ids
     )
@@ -111,8 +113,9 @@ def test_accepted_partition_must_not_get_worse(current_partition, is_ignored):
 
 
 def test_blocking_broker_is_found_despite_accepted_partitions() -> None:
-    """The replicas are on brokers 1 to 3. Broker 3's lag on partition 0 is accepted, so both
-    partitions later wait only for broker 2."""
+    """The blocking broker is the one broker that all under-replicated partitions wait for.
+    Partition 0 lacks brokers 2 and 3 in its ISR, and partition 1 lacks broker 2. The operator has
+    accepted the lag of broker 3, so broker 2 is the blocking broker."""
     accepted = accepted_now(state_with(orders_partition(0, isr=(1, 2))), names=["orders"])
     later_state = state_with(orders_partition(0, isr=(1,)), orders_partition(1, isr=(1, 3)))
     filtered_state = without_ignored(later_state, accepted=accepted, next_ones=(2,))
@@ -129,7 +132,11 @@ def test_blocking_broker_is_found_despite_accepted_partitions() -> None:
     ],
 )
 def test_an_accepted_replica_is_not_waited_for_if_its_broker_is_gone(in_sync, expected_removing):
-    """The replica is treated as being removed, unless only one replica is still in sync."""
+    """The operator has accepted that the replica on broker 3 is out of sync, and broker 3 has left
+    the cluster. The tool marks that replica as being removed, so that no stop waits for it.
+
+    The tool does not mark a replica that is still in the ISR. It also marks nothing if the
+    partition has only one in-sync replica, because the stop of that replica must stay blocked."""
     # Brokers 2 and 3 may be out of sync for partition 0. Partition 1 is not accepted and never
     # changes.
     accepted = {"orders-0": frozenset([2, 3])}
@@ -152,9 +159,9 @@ def test_an_accepted_replica_is_not_waited_for_if_its_broker_is_gone(in_sync, ex
 def test_a_refusal_because_of_a_down_broker_names_an_option_that_helps(
     running_ids, expected_option
 ):
-    """Broker 9 is down, so stopping broker 1 would leave a partition under min ISR.
-    --allow-downtime permits that while broker 2 runs. If broker 1 has the last running replica, it
-    must be excluded."""
+    """Broker 9 is down, so stopping broker 1 would leave a partition under min ISR. If broker 2
+    also has a replica, the refusal suggests --allow-downtime. Otherwise, broker 1 has the last
+    running replica. No option permits that stop, so the refusal suggests excluding broker 1."""
     replicas = Replicas(assigned=(*running_ids, 9), in_sync=running_ids)
     placement = Placement((Topic("orders", (replicas,), min_in_sync=2),))
     (reason,) = blocked_by_down_brokers(

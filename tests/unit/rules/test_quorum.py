@@ -72,14 +72,16 @@ def controller(node_id: int) -> Broker:
     ],
 )
 def test_a_voter_may_be_stopped_while_the_others_are_a_majority(quorum, stopped_id, is_allowed):
-    """Voters are numbered from 1, and voter 1 leads. A lag above CAUGHT_UP_S (3 s) is
-    not caught up."""
+    """A voter may be stopped if the remaining caught-up voters are a majority of all voters. A
+    voter is caught up if it lags by at most CAUGHT_UP_S (3 s). `make_quorum` numbers the voters
+    from 1, and voter 1 is the leader."""
     reason = reason_not_to_stop(controller(stopped_id), quorum)
     assert (reason == "") is is_allowed, (stopped_id, quorum)
 
 
 def test_leader_is_not_stopped_unless_the_other_voters_can_elect_a_successor() -> None:
-    """Without leader 1, only voter 3 could vote. Stopping a follower needs no election."""
+    """Voter 2 cannot take part in an election. Stopping leader 1 would leave only voter 3 to vote,
+    which is not a majority. Stopping a follower is allowed, because it causes no election."""
     quorum = make_quorum(voter_lags_s=[0, 0, 0])
     voter_2 = replace(quorum.voters[1], can_elect=False)
     quorum = replace(quorum, voters=(quorum.voters[0], voter_2, quorum.voters[2]))
