@@ -30,7 +30,8 @@ RECORD_BYTES = 10_000  # bytes
 UNLIMITED = 10**12  # bytes/s
 TIMEOUT = 60.0  # s
 FETCH_RATE = 200_000  # bytes/s per partition, which results from `SLOW_FETCHES`
-# A follower leaves the ISR after 2 to 3 s, and a throttle takes effect within 2 s.
+# With these settings, a lagging follower leaves the ISR after 2 to 3 s, and a throttle takes effect
+# within 2 s.
 ALL_BROKERS = {"replica.lag.time.max.ms": 2000, "replication.quota.window.num": 2}
 # No fetch reaches the minimum size, so each waits for the full time.
 SLOW_FETCHES = {
@@ -41,8 +42,12 @@ SLOW_FETCHES = {
 
 
 class SlowFollowerLab(KraftLab):
-    """Three brokers, of which `FOLLOWER` fetches at most `FETCH_RATE`. A burst of writes drops it
-    from the ISR of that partition alone. A throttle cannot do that: it spares in-sync replicas."""
+    """A lab with three brokers, in which `FOLLOWER` fetches at most `FETCH_RATE` bytes/s per
+    partition.
+
+    A burst of writes to one partition drops that broker from the ISR of that partition only. A
+    replication throttle cannot do this, because Kafka does not throttle in-sync replicas.
+    """
 
     def __init__(self) -> None:
         super().__init__(controllers=1)
@@ -115,7 +120,8 @@ class BusyTopic:
         def flap() -> None:
             while not stop_event.is_set():
                 self.write(7 * FETCH_RATE // RECORD_BYTES)
-                # on a loaded machine, a burst may be too slow to shrink the ISR: repeat it at once
+                # On a busy machine, a burst may be too slow to shrink the ISR. The loop then sends
+                # the next burst at once.
                 if wait_until(lambda: bool(self.under_replicated()), timeout=4):
                     stop_event.wait(9)
 

@@ -28,7 +28,8 @@ TERMINATION_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGT
 
 
 class ExitCode(IntEnum):
-    """The documented exit codes. They are repeated here, so that a change in the tool fails."""
+    """The documented exit codes. They are not imported from the tool, so that tests fail if the
+    tool changes one."""
 
     USAGE = 2
     REFUSED = 3

@@ -250,7 +250,8 @@ def _second_signal(fault_run: FaultMatrixRun) -> None:
 
 
 def _jvm_exits(fault_run: FaultMatrixRun) -> None:
-    """Make the JVM crash on the next start. In a wait after a restart, kill broker 1 instead."""
+    """Make the JVM crash on its next start. If broker 1 has already been restarted at this step,
+    kill broker 1 instead."""
     if fault_run.cell.step in (Step.BETWEEN, Step.LAST_WAIT):
         fault_run.take_down(fault_run.lab.hosts[0], fault_run.lab.hosts[0].kill)
     else:
@@ -258,7 +259,8 @@ def _jvm_exits(fault_run: FaultMatrixRun) -> None:
 
 
 def _metrics_stale(fault_run: FaultMatrixRun) -> None:
-    """Stop refreshing the snapshot, and wait until its age exceeds the uptime's rounding error."""
+    """Make JMXProxy keep serving its current snapshot. Wait until the snapshot is old enough that
+    its stale uptime cannot be mistaken for a rounding error."""
     fault_run.other_broker.jmxproxy.stale = True
     time.sleep(STALE_SNAPSHOT_AGE)
 

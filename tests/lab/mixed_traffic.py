@@ -1,4 +1,5 @@
-"""Java producers and consumers on a listener of their own, and mistakes that lock them out."""
+"""Java producers and consumers that use their own listener, and broker settings that lock these
+clients out."""
 
 import tempfile
 from collections.abc import Iterator, Mapping
@@ -39,7 +40,8 @@ def secure_connection(lab: KraftLab) -> str:
 
 @contextmanager
 def mixed_traffic(lab: BaseLab, connection: str) -> Iterator[Daemon]:
-    """Run the applications with these client properties. Enter when all of them are working."""
+    """Run the Java clients with the properties in ``connection``. The `with` block begins once all
+    clients are working."""
     _create_topics(lab)
     directory = Path(tempfile.mkdtemp(prefix="traffic-", dir=lab.directory))
     properties = directory / "client.properties"

@@ -34,8 +34,8 @@ class Subnet:
 def claim_subnet() -> Subnet:
     """Claim the first subnet whose lock port can be bound and that has no other listeners.
 
-    A port can stay open after its lab has shut down, for example under a profiler. No later lab
-    could boot on that subnet.
+    A port can stay open after its lab has shut down, for example under a profiler. A new lab could
+    not bind that port, so such a subnet is skipped.
     """
     for number in range(1, LAST):
         lock = socket.socket()

@@ -132,7 +132,8 @@ def test_server_with_an_unknown_ca_or_a_wrong_host_name_is_rejected(
 ) -> None:
     # Write other.pem, a CA that did not issue the server's certificate.
     CertificateAuthority(harness.directory, "other")
-    # inet_aton resolves this three-part form to the same address, but the certificate lacks it.
+    # Build another spelling of the server's IP address: 127.0.1.2 can be written as 127.0.258. It
+    # reaches the same server, but the certificate does not list that name.
     third_octet = int(harness.address.split(".")[2])
     another_name = f"127.0.{third_octet * 256 + ZOOKEEPER_HOST}:{SECURE_PORT}"
 
@@ -174,8 +175,9 @@ def test_denied_read_is_reported_with_its_path_and_permission(
 def test_missing_lock_permission_is_detected_without_writing(
     harness: ZooKeeperChroot, path: str, permissions: dict[str, bool], missing_permission: str
 ) -> None:
-    """Anonymous users get only ``permissions`` on ``path``. An empty ``missing_permission`` means
-    that these are enough to take the lock."""
+    """Anonymous users get only ``permissions`` on ``path``. `lock_problem` must name the permission
+    that they lack to take the lock, and must not change any znode. If ``missing_permission`` is
+    empty, they lack nothing and can take the lock."""
     harness.set_acls(path, OWNER_ACL, make_acl("world", "anyone", **permissions))
     versions_before = znode_versions(harness)
     expected_error = f"the ACL does not grant the `{missing_permission}` permission"
@@ -196,7 +198,8 @@ def test_missing_lock_permission_is_detected_without_writing(
     # The owner of the znodes has every permission.
     with connected(harness.hosts, DIGEST_LOGIN) as zookeeper:
         assert zookeeper.lock_problem() is None
-        # A migration also needs the lock in Kafka, and this harness runs no broker.
+        # During a KRaft migration, the tool also needs a second lock in Kafka. This test runs no
+        # broker, so that lock is unavailable.
         zookeeper._is_migrating = True
         problem = zookeeper.lock_problem()
         assert problem is not None

@@ -49,6 +49,9 @@ class OnAnyCluster:
     def test_all_health_checks_are_repeated_between_an_election_and_the_next_stop(
         self, cluster: BaseLab, tmp_path: Path
     ) -> None:
+        """After it restarts broker 1, the tool elects the preferred leaders. It must then count
+        both required healthy checks from the beginning before it stops broker 2. The test also
+        checks that the three hooks run in order for each broker."""
         log = tmp_path / "log"
         release_file = tmp_path / "gate"
         commands = {hook: f"echo {hook} {{id}} >> {log}" for hook in HOOKS}
@@ -70,8 +73,8 @@ class OnAnyCluster:
         assert result.exit_code == 0, result.output
         expected_calls = [f"{hook} {node_id}" for node_id in (1, 2) for hook in HOOKS]
         assert log.read_text().splitlines() == expected_calls
-        # ": leads " reports the election for broker 1. Both health checks must follow that line,
-        # before the --after-start hook of broker 1 and the stop of broker 2.
+        # The line with ": leads " reports the election for broker 1. Both health checks must come
+        # after that line. They must come before broker 1's --after-start hook and broker 2's stop.
         after_election = result.stdout.partition(": leads ")[2]
         assert "stopping it" in after_election
 

@@ -31,7 +31,9 @@ def has_restarted(lab: BaseLab, ids: list[int]) -> bool:
 def test_flapping_partition_blocks_by_default_and_passes_with_isr_grace(
     slow_lab: SlowFollowerLab,
 ) -> None:
-    """Broker 3 keeps leaving and rejoining the ISR of one partition."""
+    """Broker 3 keeps leaving and rejoining the ISR of one partition. By default, each dropout
+    resets the count of healthy checks, so the run times out. With --isr-grace 60s, a dropout of
+    less than 60 s passes the check, so the roll succeeds."""
     # Broker 3 never stays in the ISR long enough for 30 healthy checks in a row.
     arguments = (*UNATTENDED, "--check-count", "30", "--broker-ids", "2")
 
@@ -51,8 +53,9 @@ def test_flapping_partition_blocks_by_default_and_passes_with_isr_grace(
 
 
 def test_throttled_catch_up_may_outlast_the_time_limit(slow_lab: SlowFollowerLab) -> None:
-    """Broker 3 needs twice the time limit to catch up. Because it makes progress, the run keeps
-    waiting, and restarts broker 2 afterwards."""
+    """Broker 3 is throttled, and needs 60 s to catch up. --unhealthy-time-limit is only 30 s, but
+    the tool waits beyond that limit while a replica makes progress. It must restart broker 2 only
+    after broker 3 has caught up."""
     limit_s = 30
     catch_up_s = 60
     rate = 100_000

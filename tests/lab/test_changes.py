@@ -1,4 +1,4 @@
-"""What a restart changes, on real brokers: in the plan, as a refusal, and afterwards."""
+"""The tool reports which settings a restart changes. These tests use real brokers."""
 
 import json
 import re
@@ -63,6 +63,8 @@ def test_unchanged_zookeeper_cluster_shows_no_difference(lab):
 @on_labs("kraft_lab", {"version": "4.1", "controllers": 1})
 class TestEdits:
     def test_plan_lists_every_edited_setting(self, kraft_lab, edit_properties, tmp_path):
+        """The test edits six settings in each broker's properties file. The plan must list all six.
+        An edit is "planned" if the restart will apply it, and has "no effect" otherwise."""
         with kraft_lab.admin() as admin:
             dynamic_config = {"message.max.bytes": "2000000"}
             resources = [
@@ -80,8 +82,9 @@ class TestEdits:
         result = kraft_lab.run(*ARGUMENTS, "--dry-run", "--report", str(report))
         assert result.exit_code == 0, result.output
         changes = json.loads(report.read_text())["brokers"][0]["changes"]
-        # Dynamic settings override message.max.bytes and min.insync.replicas (Kafka 4.1 sets the
-        # latter cluster-wide). For num.partitions, the later line with the old value wins.
+        # A dynamic setting overrides the file. This test set message.max.bytes dynamically, and
+        # Kafka 4.1 does so itself for min.insync.replicas. num.partitions appears twice in the
+        # file, and Kafka uses the last line, which has the old value.
         assert {change["name"]: change["status"] for change in changes} == {
             "advertised.listeners": "planned",
             "num.network.threads": "planned",

@@ -49,8 +49,8 @@ def test_canary_chosen_at_the_prompt_watches_clients_and_the_roll_finishes(
     output = " ".join(terminal.raw.decode().split())
     assert exit_code == 0, output
     assert STALLED not in output, output
-    # The applications write to three topics. One has a slow producer without keys, so its traffic
-    # is not always steady enough to be watched.
+    # The tool watches only topics with steady writes. The test's clients write to three topics, but
+    # one topic gets few writes. The tool may therefore watch either two or three.
     assert re.search("watching writes to [23] topics", output), output
     assert kraft_lab.observer.nodes_with_new_pid() == [1, 2, 3]
 
@@ -62,7 +62,8 @@ def test_client_lockout_is_limited_to_one_broker_until_it_is_fixed(kraft_lab: Kr
     arguments = (*ROLL, "--no-confirm", "--unhealthy-time-limit", "45")
     with misconfigured(kraft_lab, bad_settings):
         run = kraft_lab.launch(*arguments, "--watch-clients")
-        # The clients stall once the restarted broker "leads N partitions again".
+        # The clients stall when the restarted broker becomes a leader again. The tool reports that
+        # moment with "leads N partitions again".
         run.wait_for("partitions again", ROLL_TIMEOUT)
         elected_at = time.monotonic()
         run.wait_for(f"[{STALLED}]", ROLL_TIMEOUT)

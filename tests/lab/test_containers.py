@@ -108,7 +108,9 @@ def test_broken_setting_stops_no_broker(container_lab: ContainerLab, properties:
 def test_kill_and_the_errors_of_a_failed_start_are_reported(
     container_lab: ContainerLab, properties: Path, tmp_path: Path
 ) -> None:
-    """The stop command kills broker 2, and an invalid setting then keeps it from starting."""
+    """The stop command is `podman kill`, which leaves broker 2 no time for a controlled shutdown.
+    An invalid setting then keeps the broker from starting. The tool must warn about the stop
+    command, report the kill, and quote Kafka's error."""
     properties.write_text(properties.read_text() + INVALID_SETTING)
     report = tmp_path / "report.json"
 

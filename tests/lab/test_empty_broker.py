@@ -77,7 +77,10 @@ def follow_recovery_steps(lab, result):
 
 
 def test_swapped_log_directory_aborts_the_roll_and_recovery_restores_every_record(cluster):
-    """The --while-stopped command moves the log directory to old-data, and leaves an empty one."""
+    """Each broker has the only replica of one partition. The --while-stopped command moves the log
+    directory to old-data, and leaves an empty one. No other broker can supply the missing records,
+    so the tool must leave the broker stopped and refuse a retry. The recovery steps that it prints
+    must restore every record."""
     create_single_replica_topic(cluster)
     write_records(cluster, UNREPLICATED_TOPIC)
     result = cluster.run(*ARGUMENTS, "--while-stopped", swap_command(cluster), timeout=400)
@@ -115,7 +118,9 @@ def test_swapped_directories_are_accepted_if_every_partition_has_other_replicas(
 
 
 def test_plain_roll_with_single_replicas_finishes_under_writes(cluster):
-    """Neither ongoing writes nor an unclean shutdown may be mistaken for a loss of data."""
+    """To detect data loss, the tool compares the offsets of single-replica partitions before and
+    after a restart. Here, a producer keeps writing, and broker 2 has an unclean shutdown. No record
+    is lost, so the comparison must pass."""
     create_single_replica_topic(cluster)
     cluster.hosts[1].service.stop_mode = "abrupt"  # kill -9
 
@@ -131,8 +136,9 @@ def test_plain_roll_with_single_replicas_finishes_under_writes(cluster):
 
 @pytest.mark.parametrize("cluster", ["kraft"], indirect=True)
 def test_topic_recreated_during_the_restart_is_not_reported_as_data_loss(cluster):
-    """A topic is deleted and recreated while broker 1, the only replica of one partition, is down.
-    Its records are gone, but not because of the restart, so the roll must succeed."""
+    """Broker 1 has the only replica of a partition, so the tool compares that partition's offsets
+    before and after the restart. The test deletes and recreates the topic while broker 1 is down.
+    The records are gone, but the restart did not cause that, so the roll must succeed."""
     create_single_replica_topic(cluster)
     write_records(cluster, UNREPLICATED_TOPIC)
     host = cluster.hosts[0]

@@ -61,7 +61,8 @@ def query_process(host: Host) -> HostProcess:
 def test_host_reports_stopping_only_during_a_controlled_shutdown(
     kraft_lab: KraftLab,
 ) -> None:
-    """A broker and a controller are each queried while they run, and again after SIGTERM."""
+    """The test queries the process of a broker, and then that of a controller. `is_stopping` must
+    be False while the node runs normally. It must be True from SIGTERM until the process exits."""
     for host in (kraft_lab.hosts[0], followers_of(kraft_lab)[0]):
         assert all(query_process(host).is_stopping is False for _ in range(10))
         pid = host.pid
@@ -81,8 +82,9 @@ def test_host_reports_stopping_only_during_a_controlled_shutdown(
 def test_full_roll_restarts_the_quorum_leader_last_among_voters_and_loses_nothing(
     kraft_lab: KraftLab,
 ) -> None:
-    """All nodes are rolled under writes: the quorum's followers, its leader, and then any separate
-    brokers. No record may be lost, and every partition must end up on its preferred leader."""
+    """The tool restarts all nodes while a producer writes. It must restart the quorum's followers
+    first, then the quorum leader, and then the brokers that are not voters. No record may be lost.
+    Every partition must end up on its preferred leader."""
     expected_order = [host.id for host in (*followers_of(kraft_lab), leader_of(kraft_lab))]
     if not kraft_lab.combined:
         expected_order += [host.id for host in kraft_lab.hosts]
@@ -100,7 +102,9 @@ def test_full_roll_restarts_the_quorum_leader_last_among_voters_and_loses_nothin
 
 @on_labs("kraft_lab", {"combined": True, "version": "4.1"})
 def test_upgrade_and_rollback_lose_no_record(kraft_lab: KraftLab) -> None:
-    """Replacing the script that launches the broker stands in for a package upgrade."""
+    """One roll upgrades Kafka from 4.1.1 to 4.4.0, and a second roll reverts that, while a producer
+    writes. The --while-stopped command switches versions by replacing the broker's launch
+    script."""
     old_jars = str(fetch_jars("4.1").directory)
     new_jars = str(fetch_jars("4.4").directory)
     for host in kraft_lab.hosts:

@@ -51,7 +51,8 @@ def test_broker_is_down_until_its_new_process_reports_running() -> None:
 
 
 def test_frozen_broker_comes_back_as_the_same_process() -> None:
-    """A sample has no pid for a broker while that broker is frozen."""
+    """The observer records no pid for a frozen broker, so this broker is down from time 4 to 6. It
+    comes back with the same pid, so the downtime is not a restart."""
     reading = Reading(OLD_PID, state=RUNNING)
     history = [
         sample(time=0, pid=OLD_PID, reading=reading),
@@ -64,6 +65,8 @@ def test_frozen_broker_comes_back_as_the_same_process() -> None:
 
 
 def test_voter_is_down_until_it_follows_but_not_during_an_election() -> None:
+    """The observer treats a restarted quorum voter as down until it is a leader or a follower
+    again. A voter that only takes part in an election is not down."""
     # An election turns the leader into a candidate, but its process keeps running.
     history = [
         sample(time=0, pid=OLD_PID, reading=Reading(OLD_PID, raft="leader")),

@@ -1,4 +1,7 @@
-"""An upgrade that drops the retention line deletes no record, with Kafka's default timers."""
+"""No record may be lost when an upgrade removes log.retention.hours from server.properties.
+
+The brokers check their retention on Kafka's default schedule.
+"""
 
 import re
 import shutil
@@ -60,8 +63,11 @@ def drop_retention_command(host):
 
 
 def count_records_after_election(lab):
-    """Let broker 1 lead if it runs, so that its followers adopt its log start offsets. Then count
-    the records."""
+    """Count the topic's records. If broker 1 is running, first make it a leader again.
+
+    Followers adopt their leader's log start offset, so the count then reveals any records that
+    broker 1 has deleted.
+    """
     if lab.hosts[0].is_up():
         lab.wait_healthy()
         with lab.admin() as admin:
@@ -118,8 +124,9 @@ def assert_nothing_is_lost(lab, result, tmp_path, before_repair=lambda: None):
 @on_kafka_4
 @pytest.mark.parametrize("last_command", ["true", "false"], ids=["succeeds", "fails"])
 def test_broker_is_left_stopped_if_an_upgrade_drops_its_retention(cluster, tmp_path, last_command):
-    """The cluster's records are ten days old, so Kafka's default retention of seven days would
-    delete them. The broker must stay stopped whether the upgrade command succeeds or fails."""
+    """The upgrade deletes broker 1's retention setting. The records are ten days old, so Kafka's
+    default retention of seven days would delete them. The tool must neither start the broker nor
+    reboot its host, whether the upgrade command succeeds or fails."""
     host = cluster.hosts[0]
     result = cluster.run(
         *ARGUMENTS,
@@ -166,8 +173,9 @@ def test_broker_is_stopped_again_if_the_upgrade_starts_it_without_its_retention(
 
 @on_kafka_4
 def test_broker_without_its_retention_is_stopped_before_its_start_command_exits(cluster):
-    """The cluster holds RECORDS records that Kafka's default retention would delete. They are
-    counted while the start command is still in its `sleep 100`."""
+    """The start command deletes the retention setting, starts broker 1, and then sleeps for 100 s.
+    Kafka's default retention would delete the ten-day-old records during that sleep. The tool must
+    therefore stop the broker without waiting for the command to exit."""
     host = cluster.hosts[0]
     start_command = f"{drop_retention_command(host)}; {START}; sleep 100"
     run = cluster.launch(*ARGUMENTS, "--broker-ids", "1", "--start-command", start_command)
@@ -218,8 +226,9 @@ def test_broker_in_a_container_is_stopped_if_it_loses_its_retention(lab_cache, t
 
 @on_kafka_4
 def test_retry_is_refused_after_the_broker_was_started_externally(cluster, tmp_path):
-    """Broker 1 is started by hand without its retention, and deletes its old records. The other
-    replicas still have them, so the recovery steps of the refused retry restore every record."""
+    """An upgrade deletes broker 1's retention setting, so the tool leaves the broker stopped. The
+    test starts the broker anyway, and Kafka deletes its old records. A second run must be refused,
+    and print recovery steps. Those steps restore every record from the other replicas."""
     host = cluster.hosts[0]
     arguments = (
         *ARGUMENTS,
@@ -251,8 +260,9 @@ def test_retry_is_refused_after_the_broker_was_started_externally(cluster, tmp_p
 
 @on_kafka_4
 def test_roll_is_refused_until_a_deleted_setting_is_restored(cluster):
-    """Broker 1's file lacks first its retention setting, and then log.dirs. A restart would lose
-    data in both cases, so no broker is restarted."""
+    """The test deletes the retention setting from broker 1's properties file, and then does the
+    same with log.dirs. In both cases, a restart would apply Kafka's default and lose data. The tool
+    must refuse the roll, and name the deleted line."""
     host = cluster.hosts[0]
     original_text = properties(host).read_text()
     pids = cluster.pids()

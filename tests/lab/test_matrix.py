@@ -70,7 +70,8 @@ def cell_params(table: str, quick_cells: Sequence[str]) -> list[object]:
 def test_fault_has_the_expected_outcome_with_zookeeper(
     lab: Lab, tmp_path: Path, cell: Cell
 ) -> None:
-    """A cell of the matrix names a fault, the step at which it occurs, and the allowed outcomes."""
+    """The test injects the cell's fault at the cell's step of a roll. The exit code, the restarted
+    brokers and the brokers left down must match an outcome that the cell allows."""
     fault_run, result = run_with_fault(lab, tmp_path, cell)
     assert_expected_outcome(fault_run, result)
 
@@ -105,7 +106,8 @@ def test_fault_has_the_expected_outcome_with_each_metrics_source(
 def test_fault_has_the_expected_outcome_with_kraft(
     kraft_lab: KraftLab, tmp_path: Path, cell: Cell
 ) -> None:
-    """A cell of the matrix names a fault, the step at which it occurs, and the allowed outcomes."""
+    """The test injects the cell's fault at the cell's step of a roll. The exit code, the restarted
+    brokers and the brokers left down must match an outcome that the cell allows."""
     fault_run, result = run_with_fault(kraft_lab, tmp_path, cell)
     assert_expected_outcome(fault_run, result)
 
@@ -272,7 +274,8 @@ def assert_suggested_commands_start_brokers(
 
 
 def deferred_start_command(result: CompletedRun, host: Host) -> str:
-    """Return the command suggested for after the start is fixed, or if the new process exits."""
+    """Return the start command that the tool tells the operator to run later. The operator needs it
+    after fixing a failed start, or if the new process exits."""
     prefix = rf"{host.address}\): .*(?:start it|If that process exits, run)"
     commands = re.findall(rf"{prefix}: `({START_LINE.pattern})`", result.stderr)
     assert len(commands) == 1, result.output

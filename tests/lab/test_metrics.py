@@ -64,11 +64,14 @@ def assert_roll_through_ssh(
 def test_metrics_over_ssh_need_only_the_ssh_and_broker_ports(
     kraft_lab: KraftLab, tmp_path: Path
 ) -> None:
+    """A firewall lets the tool reach only SSH and the brokers' port, and logs each port that it
+    blocks. With --metrics-over-ssh, the roll must still restart every node."""
     extra_arguments = ("--roles", "all", *CONTROLLER_COMMANDS)
     assert_roll_through_ssh(
         kraft_lab, tmp_path, expected_restart_order(kraft_lab), KAFKA_PORT, *extra_arguments
     )
-    # The tool also tries the controllers' port to detect a dead voter sooner, but works without it.
+    # The tool also tries the controllers' port, because that detects a dead controller sooner. The
+    # firewall blocked those attempts, and the roll still succeeded.
     assert refused_ports(tmp_path) == {CONTROLLER_PORT}
 
 

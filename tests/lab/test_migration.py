@@ -120,8 +120,13 @@ def test_every_roll_of_a_kraft_migration_succeeds_without_data_loss(
 def test_run_over_zookeeper_locks_out_runs_over_kafka_once_kraft_leads(
     begin_migration: BeginMigration, tmp_path: Path
 ) -> None:
-    """KRaft takes over when the run restarts broker 3, the last one without migration settings.
-    TASK then creates the file `inside`, and holds the run until the file `released` exists."""
+    """A run with --zookeeper restarts broker 3, the last broker without the migration settings. The
+    KRaft controller then takes over, so runs with --bootstrap-server become possible. The first run
+    also takes the lock in Kafka, so such a second run must be refused.
+
+    TASK keeps the first run waiting at its last step. It creates the file `inside`, and blocks
+    until the file `released` exists.
+    """
     lab = begin_migration(Mode.ZOOKEEPER, controllers=1)
     lab.configure(Mode.MIGRATING)
     for host in lab.hosts[:2]:
@@ -167,8 +172,9 @@ def test_interrupted_migration_roll_continues_with_its_resume_command(
 
 
 def test_rollback_to_zookeeper_mode_works_over_kafka(begin_migration: BeginMigration) -> None:
-    """The brokers are first moved to KRaft mode by hand. Their files are then reverted to ZooKeeper
-    mode (`MIGRATING`), and a roll with --bootstrap-server must apply that without data loss."""
+    """The test moves the brokers to KRaft mode without the tool. It then reverts their properties
+    files to `Mode.MIGRATING`, in which brokers use ZooKeeper. A roll with --bootstrap-server must
+    bring the brokers back to ZooKeeper mode without data loss."""
     lab = begin_migration(Mode.MIGRATING, controllers=1)
     lab.configure(Mode.KRAFT)
     for host in lab.hosts:

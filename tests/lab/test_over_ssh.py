@@ -30,6 +30,9 @@ def prepend_ssh_config(lab: BaseLab, *lines: str) -> None:
 def test_batched_kraft_roll_through_a_jump_host_survives_dropped_connections(
     kraft_lab: KraftLab, tmp_path: Path
 ) -> None:
+    """A firewall allows only SSH, and broker 1's host is the jump host for all other hosts. The
+    jump host drops its connections when the first batch stops. The tool must reconnect, and finish
+    the roll one rack at a time."""
     bastion = kraft_lab.hosts[0]
     proxy_jump = f"ProxyJump {bastion.address}:{SSH_PORT}"
     prepend_ssh_config(kraft_lab, f"Host * !{bastion.address}", proxy_jump)
@@ -58,8 +61,9 @@ def test_batched_kraft_roll_through_a_jump_host_survives_dropped_connections(
 def test_zookeeper_host_without_sshd_is_reached_through_another_host(
     lab: Lab, tmp_path: Path
 ) -> None:
-    """A firewall allows only SSH, and the ZooKeeper host has no sshd. The SSH config aliases that
-    host to broker 1's, so the roll tunnels to ZooKeeper from there and tries no blocked port."""
+    """A firewall allows only SSH, and the ZooKeeper host has no sshd. The SSH config redirects
+    logins for that host to broker 1's host. The tool must tunnel to ZooKeeper from there, and never
+    try a blocked port."""
     server = lab.zookeeper.partition(":")[0]
     prepend_ssh_config(lab, f"Host {server}", f"HostName {lab.hosts[0].address}")
     env = behind_a_firewall(lab, tmp_path, [SSH_PORT])

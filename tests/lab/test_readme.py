@@ -91,7 +91,8 @@ def shell(kraft_lab: KraftLab, tmp_path: Path) -> Shell:
 
 
 def test_every_readme_command_passes_a_dry_run(kraft_lab: KraftLab, shell: Shell) -> None:
-    # The README has a table of options that can be added to its KRaft command.
+    # The README has a table of options that can be added to KRAFT_COMMAND, its dry-run example. The
+    # phrases "restart only some" and "use other" delimit the rows to test.
     from_first_row = manual.README.read_text().partition("restart only some")[2]
     table = from_first_row.partition("use other")[0]
     additions = re.findall("``(--.*)``", table)
@@ -161,6 +162,8 @@ def test_documented_task_runs_on_each_stopped_broker(kraft_lab: KraftLab, shell:
 
 
 def test_cron_line_pages_only_for_an_outage(shell: Shell) -> None:
+    """The documented cron line pages the operator by logging "Kafka: outage". The test replaces the
+    tool with a stub that exits with a given exit code, and writes a given code to its report."""
     (line,) = [line for line in manual.literal_lines() if "logger -p" in line]
     shell.add_program("logger", '#!/bin/sh\necho "$@"\n')
 

@@ -23,7 +23,8 @@ from .zookeeper import LOGIN, PORT, ZooKeeperServer
 
 @on_labs("lab", {"brokers": 4, "racks": 2})
 def test_brokers_of_a_rack_are_restarted_together_and_no_write_is_refused(lab: Lab) -> None:
-    """Brokers 1 and 3 are in one rack, and brokers 2 and 4 in the other."""
+    """Brokers 1 and 3 are in one rack, and brokers 2 and 4 are in the other. With --max-unavailable
+    2, the tool must restart one whole rack at a time."""
     with Producer(lab.broker_list, TOPIC) as producer:
         result = lab.run(*QUICK_CHECKS, "--max-unavailable", "2")
         produced = producer.finish()
@@ -57,8 +58,9 @@ def is_leader(server: ZooKeeperServer) -> bool:
 
 
 def test_one_of_two_concurrent_runs_exits_at_once_and_names_the_other(lab: Lab) -> None:
-    """Two runs race for the lock, ten times over. The loser must exit and report the winner's pid.
-    The long check interval keeps the winner waiting with the lock, before it stops any broker."""
+    """Two runs race for the lock. The loser must exit and report the winner's pid. The 60 s check
+    interval keeps the winner waiting, so it stops no broker. The test repeats the race ten
+    times."""
     for _ in range(10):
         runs = [lab.launch(*QUICK_CHECKS, "--check-interval", "60") for _ in range(2)]
         assert wait_until(lambda runs=runs: not all(run.is_running() for run in runs), timeout=30)

@@ -65,7 +65,8 @@ def is_gone(pid: int) -> bool:
     ("config", "expected_hosts"),
     [
         ("Host n3\n  ProxyJump n1", [1, 3]),
-        # The route of n3 must override n4's own port and jump host, which would both fail.
+        # n4's own Port and ProxyJump settings would both fail. The ProxyJump line of n3 must
+        # override them.
         ("Host n3\n  ProxyJump n1,n4:{port}\nHost n4\n  Port 9\n  ProxyJump n2", [1, 3, 4]),
         ("Host n3\n  ProxyJump n4\nHost n4\n  ProxyJump n1", [1, 3, 4]),
         ("Host n3\n  ProxyCommand none\nHost *\n  ProxyJump n2", [3]),
@@ -132,6 +133,8 @@ def test_open_port_without_an_ssh_banner_is_reported(harness: SshHarness) -> Non
 
 
 def test_proxy_command_runs_in_its_own_session_and_exits_on_close(harness: SshHarness) -> None:
+    """The tool must run the ProxyCommand in a separate process session, so that Ctrl-C in the
+    terminal does not kill it. The command must exit when the SSH connection is closed."""
     pid_file = harness.directory / "pid"
     # The proxy command records its pid and ssh's tokens, then relays the connection.
     script = f'echo $$ %n %h %p >{pid_file}; exec "$0" -c "$1" %h %p'
@@ -173,13 +176,15 @@ def test_proxy_use_fdpass_is_supported(harness: SshHarness) -> None:
 
 
 def test_known_hosts_command_supplies_the_host_key(harness: SshHarness) -> None:
-    """FreeIPA supplies host keys this way."""
+    """There is no known_hosts file. The tool must get the host key from the KnownHostsCommand,
+    which is a grep in another file here."""
     key_database = harness.known_hosts.rename(harness.directory / "known")
     harness.configure(f"Host n3\n  KnownHostsCommand {program('grep')} -F %H {key_database}")
     assert harness.run("n3").output == LOGGED_IN
     assert not harness.known_hosts.exists()
 
-    # The command returns the key of another host, which causes the error for a changed host key.
+    # The command now returns the key of another host. "Find out which" is the end of the error
+    # message for a changed host key.
     key_database.write_text(known_hosts_line(harness.address(3), harness.sshd(1).host_key))
     assert login_error(harness, "n3").endswith("Find out which")
 
@@ -298,7 +303,8 @@ def test_only_the_configured_agent_is_used_and_it_is_never_forwarded(
     harness.configure(
         f"Host n3\n  IdentityFile none\n  ForwardAgent yes\n  IdentityAgent {agent_with_key.socket}"
     )
-    # ``agent`` is the agent in SSH_AUTH_SOCK, which IdentityAgent overrides.
+    # `agent=` puts the agent without keys in SSH_AUTH_SOCK. The login still works, because
+    # IdentityAgent takes precedence over that variable.
     assert harness.run("n3", agent=empty_agent).output == LOGGED_IN
     assert harness.run("n3", 'echo "<$SSH_AUTH_SOCK>"').output == "<>"
 
@@ -471,12 +477,14 @@ def test_missing_algorithm_is_reported_and_adding_it_fixes_the_login(
 
 
 def test_host_that_cannot_run_commands_is_reported_with_the_reason(harness: SshHarness) -> None:
-    """Examples are a login shell that exits at once, and a session recorder that drops stdin."""
+    """The login succeeds, but sshd's ForceCommand interferes with the tool's commands. It drops
+    their stdin, or exits without running them. The preflight must report what went wrong."""
     forced_script = harness.directory / "forced"
     sshd = harness.sshd(9, ForceCommand=f". {forced_script}")
     harness.known_hosts.write_text(known_hosts_line(harness.address(9), sshd.host_key))
     run_command = 'sh -c "$SSH_ORIGINAL_COMMAND"'
-    # sshd runs each script in place of the tool's command. The first one works, and has no error.
+    # sshd runs each script in place of the tool's command. The first script runs that command
+    # properly, so no error is expected.
     scripts_and_errors = (
         (f"{run_command} 2>&1", ""),
         (f"{run_command} < /dev/null", "over SSH: the host does not forward stdin. Check"),

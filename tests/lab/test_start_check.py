@@ -479,8 +479,9 @@ def test_every_version_accepts_tls_and_sasl_and_rejects_another_ca(node, version
 
 
 def test_settings_are_reported_without_secrets(node):
-    """The check reports the settings of the next start. Unknown settings (a typo, a plugin's token)
-    and hidden ones (a password, a value from a config provider) are listed by name."""
+    """The check reports the settings that the next start will use, but must not reveal secrets. It
+    therefore reports only the name of an unknown setting, of a password, and of a setting whose
+    value comes from a config provider."""
     node.start("--override", "num.io.threads=5", "--override", f"ssl.key.password={SECRET}")
     lines = ["num.io.thread=3", "num.partitions=1", "num.partitions=2", f"plugin.token={SECRET}"]
     assert node.check(*lines, FILE_PROVIDER, "broker.rack=${f:{dir}/secrets:right}") == "ok"
@@ -489,7 +490,8 @@ def test_settings_are_reported_without_secrets(node):
     assert settings.values["num.partitions"] == "2"
     assert settings.unknown == {"num.io.thread", "plugin.token"}
     assert {"ssl.key.password", "broker.rack"} <= settings.hidden
-    # `repeated` has the earlier value of a duplicated line. An --override is not a duplicate.
+    # If the file sets a name twice, `repeated` has the earlier value. A setting from --override is
+    # not treated as repeated.
     assert settings.repeated["num.partitions"] == "1"
     assert "num.io.threads" not in settings.repeated
 
@@ -500,7 +502,7 @@ def test_inline_private_key_is_never_included_in_the_response(node):
     chain = "ssl.keystore.certificate.chain=" + certificate.replace("\n", "\\n")
     inline_settings = [TLS_LISTENER, "ssl.keystore.type=PEM", chain]
 
-    # Every check also asserts that the key is not in the host's response.
+    # `node.check` itself asserts that the private key is not in the host's response.
     assert node.check(*inline_settings, f"ssl.keystore.key={key_with_continuations}") == "ok"
     # Without line continuations, the value ends after the first line of the key.
     assert node.check(*inline_settings, f"ssl.keystore.key={node.key}").startswith("refused")
@@ -512,7 +514,9 @@ def test_inline_private_key_is_never_included_in_the_response(node):
     ("name", "verdict"), [("good", "ok"), ("bad", "refused"), ("no", "warned")]
 )
 def test_jaas_file_of_the_running_process_is_checked(node, name, verdict):
-    """The fixture writes a valid good.jaas and a malformed bad.jaas. no.jaas does not exist."""
+    """A JVM option of the broker names a JAAS file. good.jaas is valid, so the check passes.
+    bad.jaas is malformed, so the check refuses it. no.jaas does not exist, which causes a
+    warning."""
     node.start(f"-Djava.security.auth.login.config={node.directory}/{name}.jaas")
     assert node.check(SASL_LISTENER).startswith(verdict)
 
@@ -536,7 +540,8 @@ def test_plugin_directory_before_kafkas_jars_stays_on_the_class_path(node):
 
 
 def test_variable_comes_from_the_environment_of_the_running_process(node):
-    """SECRET is the key store's password, so "ok" shows that ${e:A} was resolved."""
+    """`${e:A}` tells Kafka to read the key store's password from the environment variable A. Only
+    the broker's process has that variable. The check passes only if it reads the variable there."""
     node.start(env={"A": SECRET, "PATH": os.environ["PATH"]})
     assert node.check(TLS_LISTENER, KEY_STORE, ENV_PROVIDER, "ssl.keystore.password=${e:A}") == "ok"
 
@@ -544,7 +549,8 @@ def test_variable_comes_from_the_environment_of_the_running_process(node):
 def test_check_is_repeated_only_if_a_store_changes(node):
     assert node.check(TLS_LISTENER, KEY_STORE) == "ok"
     assert node.check(TLS_LISTENER, KEY_STORE) == "ok"
-    # The host prints "check_begun" for each real check, so the second result was cached.
+    # The host prints "check_begun" each time it runs the check. It printed that only once, so the
+    # second call reused the first result.
     assert node.responses.count("check_begun") == 1
 
     (node.directory / "broker.p12").write_bytes(as_pkcs12(node.directory / "broker.pem", "new"))
@@ -553,8 +559,9 @@ def test_check_is_repeated_only_if_a_store_changes(node):
 
 
 def test_large_trust_store_does_not_crowd_out_the_settings(node):
-    """A trust store has 200 certificates, too many for the host's size-limited response. The store
-    is marked as too large, so that the rest of the response fits and the check passes."""
+    """The host sends the settings and the certificates in one response of limited size. A trust
+    store with 200 certificates does not fit. The host must mark that store as too large, so that
+    the settings still fit and the check passes."""
     bundle = "".join(
         CertificateAuthority(node.directory, "one").file.read_text() for _ in range(200)
     )
@@ -565,6 +572,8 @@ def test_large_trust_store_does_not_crowd_out_the_settings(node):
 
 
 def test_expired_certificate_that_is_already_served_only_warns(node):
+    """The check refuses a restart that would put an expired certificate into use. If the listener
+    already serves that certificate, a restart makes nothing worse, so the check only warns."""
     assert node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/expired.pem").startswith("refused")
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -576,7 +585,9 @@ def test_expired_certificate_that_is_already_served_only_warns(node):
 
 
 def test_listener_that_already_has_no_key_only_warns(node):
-    """The file configures no key store, and the running listener has no certificate either."""
+    """The properties file gives the TLS listener no key store, so handshakes would fail after a
+    restart. The running listener has no certificate either, and already fails every handshake. A
+    restart makes nothing worse, so the check only warns."""
     node.serve(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
     assert "already fails" in node.check(TLS_LISTENER)
 
@@ -596,15 +607,17 @@ def test_check_writes_no_log_and_leaves_no_file(node):
 
 
 def test_kafka_without_the_expected_classes_is_unchecked(node):
-    """The class path is an empty directory, so even an invalid value cannot be detected."""
+    """The check validates settings with Kafka's own classes. Here, the class path is an empty
+    directory. The check cannot detect the invalid value, so it must report "unchecked"."""
     (node.directory / "kafka").mkdir()
     node.start(classpath=f"{node.directory}/kafka/*")
     assert node.check("min.insync.replicas=two").startswith("unchecked")
 
 
 def test_stopped_node_is_checked_without_its_secret_overrides(node):
-    """A node was started with two --override options. `check_stopped` reuses the thread count but
-    not the password, which is a secret. It must report only real errors in `broken`."""
+    """A node was started with two --override options: a password and a thread count. The tool saves
+    overrides so that it can check the node once it is stopped, but it never saves secrets.
+    `check_stopped` must tolerate the missing password, and still report a real error."""
     node.start("--override", f"ssl.keystore.password={SECRET}", "--override", "num.io.threads=5")
     # The overrides supply the password, and replace the invalid thread count.
     verdict = node.check(TLS_LISTENER, "ssl.keystore.location=broker.p12", "num.io.threads=many")
@@ -619,6 +632,8 @@ def test_stopped_node_is_checked_without_its_secret_overrides(node):
 
 
 def test_overrides_of_a_wrapper_are_combined_with_those_of_the_unit(node):
+    """The systemd unit passes --override options to a wrapper script, which adds more of its own.
+    The next start will use both sets, so the check must report the settings from both."""
     wrapper = node.directory / "bin/kafka-server-start"
     wrapper.parent.mkdir()
     wrapper_overrides = "--override log.retention.hours=720 --override num.partitions=3"
@@ -642,6 +657,9 @@ def test_overrides_of_a_wrapper_are_combined_with_those_of_the_unit(node):
 
 @pytest.mark.parametrize("version", POMS)
 def test_only_directories_that_kafka_rejects_are_reported(node, version):
+    """Kafka rejects a subdirectory of log.dirs whose name is not that of a partition or of one of
+    its own directories. The check must list exactly those in `stray_dirs`. It ignores plain files
+    such as orders-0.tar."""
     data = node.directory / "data"
     rejected = [".snapshot", "lost+found", "orders-0.bak"]
     accepted = ["orders-0", "a.b-c-12", "__cluster_metadata-0", "remote-log-index-cache"]
@@ -657,7 +675,9 @@ def test_only_directories_that_kafka_rejects_are_reported(node, version):
 
 
 def test_stray_directory_is_ignored_where_kafka_loads_no_partitions(node):
-    """data/ is first the log directory of a controller, and then a broker's metadata directory."""
+    """Kafka rejects a directory such as lost+found only where it loads partitions. Here, data/ is
+    first a controller's log directory, and then a broker's metadata directory. Kafka loads
+    partitions from neither, so the check must not report data/lost+found."""
     (node.directory / "data/lost+found").mkdir()
     (node.directory / "empty/meta.properties").write_text("version=1\nnode.id=1\n")
     controller = (
@@ -670,6 +690,9 @@ def test_stray_directory_is_ignored_where_kafka_loads_no_partitions(node):
 
 
 def test_stray_directories_cannot_forge_or_flood_the_response(node):
+    """The host's response lists the directories in log.dirs that Kafka would reject. One name has a
+    line break and control characters, which could fake a line of the response. The host must
+    replace them with "?". It must also shorten a list that has 3,000 more names."""
     forged_response_line = "a\ncheck_broken \x1b[2J\u202e"
     long_names = [f"b{number:0200}" for number in range(3000)]
     for name in [forged_response_line, *long_names]:
@@ -702,11 +725,13 @@ def test_restricted_login_checks_what_it_can_read_and_resolves_no_provider(node,
     # Only root can read broker.pem, which has mode 600.
     assert node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/broker.pem") == f"unchecked: {SETTINGS}"
 
-    # The provider is not resolved, so its wrong password goes undetected.
+    # The check runs no config provider for this user. It therefore never sees the wrong password,
+    # and reports the settings as unchecked.
     password_from_provider = "ssl.keystore.password=${f:{dir}/secrets:wrong}"
     verdict = node.check(TLS_LISTENER, KEY_STORE, FILE_PROVIDER, password_from_provider)
     assert verdict == f"unchecked: {SETTINGS}"
-    # empty/ looks unformatted, but this user cannot tell whether the broker sees the same /tmp.
+    # empty/ is an unformatted directory under /tmp. The broker may have a private /tmp that this
+    # user cannot see, so the check reports the directory as unchecked.
     assert node.check("log.dirs={dir}/empty") == f"unchecked: {LOG_DIRS}"
 
 
@@ -716,8 +741,9 @@ def log_in_as_restricted_user(node):
 
 @needs_root
 def test_relative_trust_store_of_the_jvm_is_not_refused(node, public_jars):
-    """The path is relative to the node's working directory. A restricted login runs the check
-    elsewhere, so it must report the settings as unchecked instead of broken."""
+    """A JVM option names a trust store by a path relative to the broker's working directory. An SSH
+    user who cannot become the broker's user runs the check in another directory, and does not find
+    the store. The broker would find it, so the verdict must be "unchecked"."""
     keytool = [program("keytool"), "-importcert", "-noprompt", "-storepass", "changeit"]
     store = ["-keystore", node.directory / "trust.p12", "-file", node.authority.file]
     subprocess.run([*keytool, *store], check=True, capture_output=True)
@@ -739,8 +765,9 @@ def test_relative_trust_store_of_the_jvm_is_not_refused(node, public_jars):
 def test_missing_class_is_not_refused_if_a_restricted_login_skips_plugins(
     node, public_jars, plugins, verdict
 ):
-    """The class may be in a plugin directory that the check skips. Only if the class path has no
-    such directory is the class certainly missing."""
+    """A setting names a class that is not in Kafka's jars. For a restricted SSH user, the check
+    loads only those jars. If the broker's class path also has a plugin directory, the class may be
+    there, so the verdict is "unchecked". Without such a directory, the verdict is "refused"."""
     node.start(classpath=plugins + public_jars)
     log_in_as_restricted_user(node)
     assert node.check("metric.reporters=kafka.custom.Reporter").startswith(verdict)
@@ -753,24 +780,25 @@ def test_login_module_that_the_jvm_allows_is_not_refused_for_a_restricted_login(
     entry = f"{JAAS}com.sun.security.auth.module.JndiLoginModule required;"
     assert node.check(SASL_LISTENER, entry) == "ok"
 
-    # A restricted SSH user runs the check without the broker's JVM options, so the result must be
-    # unchecked instead of broken.
-    # FORCE_RECHECK adds a comment to the file, so that the cached result is not reused.
+    # For a restricted SSH user, the check runs without the broker's JVM options. It cannot tell
+    # whether the module is allowed, so the verdict must be "unchecked". FORCE_RECHECK adds a
+    # comment to the file, so that the cached result is not reused.
     log_in_as_restricted_user(node)
     assert node.check(SASL_LISTENER, entry, FORCE_RECHECK) == f"unchecked: {SETTINGS}"
 
 
 def test_missing_log_directory_under_tmp_is_refused(node):
-    """log.dirs names a missing directory under /tmp, where a unit may have private files
-    (PrivateTmp=). This SSH user can see the process's own /tmp, so the directory is reported as
-    missing instead of unchecked."""
+    """log.dirs names a missing directory under /tmp. A systemd unit can have a private /tmp, so the
+    check judges such a path only if it can see the files as the broker does. This SSH user can see
+    them, so the check must report that the directory does not exist."""
     missing_directory = f"/tmp/{node.directory.name}-missing"
     assert "does not exist" in node.check(f"log.dirs={missing_directory}")
 
 
 @needs_root
 def test_store_must_be_readable_by_the_nodes_user(node, public_jars):
-    """At first, broker.pem belongs to root and has mode 600."""
+    """The broker runs as a non-root user. Its key store, broker.pem, belongs to root and has mode
+    600. The check must report that access is denied, and pass once everyone can read the file."""
     node.start(classpath=public_jars, user=OTHER_USER, group=OTHER_USER, extra_groups=[])
     assert "AccessDenied" in node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/broker.pem")
 

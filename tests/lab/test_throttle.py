@@ -68,8 +68,9 @@ def steady_writes(topic: BusyTopic) -> Iterator[None]:
 def test_leftover_throttle_is_reported_with_the_command_that_removes_it(
     kraft_lab: KraftLab,
 ) -> None:
-    """The writes are faster than the throttle, so the restarted follower never catches up. The
-    command must appear in one note, and again in the final message."""
+    """A topic still has a replication throttle. The producer writes faster than the throttle
+    allows, so the restarted follower never catches up and the run aborts. The tool must print the
+    command that removes the throttle, once in a note and again in the final message."""
     with (
         BusyTopic(kraft_lab, "leftover") as topic,
         throttled(kraft_lab, topic),

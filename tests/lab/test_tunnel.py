@@ -75,8 +75,9 @@ def test_metrics_share_one_connection_and_reconnect_after_it_is_cut(
 
 
 def test_closed_port_on_the_host_is_a_refusal(harness: SshHarness) -> None:
-    """SSH to n1 works, but nothing listens on port 1 there. `Refusal.SOURCE` means that the port of
-    the metrics source is closed, while the broker itself may be running."""
+    """SSH to n1 works, but nothing listens on the metrics port there (port 1). The reading must
+    report `Refusal.SOURCE`. That value means that the metrics source refused the connection,
+    although the broker itself may be running."""
     # Start with the default SSH config, and only n1 in known_hosts.
     harness.reset(1)
     reading = tunnelled_source(harness, port=1).read()

@@ -24,7 +24,8 @@ QUICK_CHECKS = (
 
 
 def assert_safe_roll(lab: BaseLab, *arguments: str) -> CompletedRun:
-    """Roll under a producer. Each broker must restart once, alone, and no write may be lost."""
+    """Roll while a producer writes. Check that each broker restarts once, that only one is down at
+    a time, and that no write is lost."""
     with Producer(lab.broker_list, TOPIC) as producer:
         result = lab.run(*QUICK_CHECKS, *arguments, timeout=300.0)
         produced = producer.finish()
@@ -42,13 +43,15 @@ def assert_safe_roll(lab: BaseLab, *arguments: str) -> CompletedRun:
 
 @on_labs("lab", {"version": "2.8"})
 def test_kafka_2_8_with_zookeeper_is_rolled(lab: Lab) -> None:
-    """In a roll under writes, each broker restarts once, alone, and no write fails or is lost."""
+    """The tool must restart the brokers one at a time while a producer writes. No write may fail or
+    be lost."""
     assert_safe_roll(lab)
 
 
 @on_labs("kraft_lab", {"combined": True, "version": "3.3"})
 def test_kafka_3_3_with_kraft_is_rolled(kraft_lab: KraftLab) -> None:
-    """In a roll under writes, each broker restarts once, alone, and no write fails or is lost."""
+    """The tool must restart the brokers one at a time while a producer writes. No write may fail or
+    be lost."""
     assert_safe_roll(kraft_lab)
 
 
@@ -56,7 +59,8 @@ def test_kafka_3_3_with_kraft_is_rolled(kraft_lab: KraftLab) -> None:
 # use these options.
 @on_labs("kraft_lab", {"combined": True, "version": "3.9"})
 def test_kafka_3_9_is_upgraded_to_4(kraft_lab: KraftLab, tmp_path: Path) -> None:
-    """Replacing the script that launches the broker stands in for a package upgrade."""
+    """The --while-stopped command simulates a package upgrade. It replaces each broker's launch
+    script with one that runs Kafka 4.4. The tool must report the new version for all three."""
     old_jars = fetch_jars("3.9")
     new_jars = fetch_jars("4.4")
     for host in kraft_lab.hosts:

@@ -314,7 +314,7 @@ def remove_leftovers() -> None:
 
 
 def _prepare(system: System, variant: units.HostVariant, public_key: str) -> None:
-    """Do what an operator does once on a new host."""
+    """Set up a new host with sudoers, the operator's SSH key, and Kafka's start scripts."""
     system.write("etc/sudoers.d/ops", units.sudoers([units.BROKER, units.CONTROLLER]), mode=0o440)
     keys = system.root / "home" / OPERATOR / ".ssh" / "authorized_keys"
     keys.write_text(public_key)

@@ -152,8 +152,9 @@ def test_roll_activates_renewed_certificates(tls: TlsFleet, options: tuple[str, 
 
 
 def test_store_that_a_dynamic_setting_overrides_is_unchecked(tls: TlsFleet, node: Node) -> None:
-    """The properties file names an expired store, but a dynamic setting points to good.jks, the
-    fixture's valid copy. The expired store must therefore not block the roll."""
+    """The properties file names a key store with an expired certificate. A dynamic broker setting
+    overrides that path with good.jks, a valid store. Kafka does not use the expired store, so the
+    tool must allow the roll. It reports "configuration-unchecked" instead."""
     alter_configs = (
         f"java -Xmx64m -XX:TieredStopAtLevel=1 -cp '{LIBS}/*' kafka.admin.ConfigCommand --alter "
         f"--bootstrap-server {address_of(node.id)}:9092 --broker {node.id}"
@@ -247,6 +248,8 @@ def test_start_is_not_retried_if_the_store_does_not_open(tls: TlsFleet, node: No
 def test_expired_certificate_that_is_already_served_is_a_warning(
     tls: TlsFleet, node: Node, tmp_path: Path
 ) -> None:
+    """The broker already serves an expired certificate, so a restart makes nothing worse. The tool
+    warns about the certificate, but the dry run passes."""
     tls.install_key_store(node, days=-1)
     tls.restart_by_hand(node)
     result = tls.fleet.roll("--dry-run")

@@ -58,6 +58,9 @@ def test_unformatted_log_directory_is_refused(fleet: Fleet, node: Node, sudoers:
 
 
 def test_broken_setting_is_a_warning_if_a_command_may_fix_it(fleet: Fleet, node: Node) -> None:
+    """An invalid setting normally makes the tool refuse the roll. A --while-stopped command may
+    repair the file before the start, so the tool only warns. Here, the command does delete the
+    invalid line, and the roll succeeds."""
     invocation = node.invocation
     fix = f"sed -i /threads=many/d {node.properties}"
 
@@ -91,7 +94,9 @@ def test_guard_does_not_start_a_broker_that_was_left_stopped(fleet: Fleet, node:
 def test_restricted_login_gets_the_sudoers_line_that_allows_the_check(
     fleet: Fleet, node: Node
 ) -> None:
-    """By default, the SSH user may only stop and start Kafka, and cannot read this node's file."""
+    """The SSH user may only stop and start Kafka, and cannot read the node's properties file. The
+    tool must report the configuration as unchecked, and suggest a sudoers line. After the test adds
+    that line, the check works."""
     count_refusals = "journalctl --quiet -t sudo | grep -c 'not allowed' || true"
     refusals = node.system.run(count_refusals)
     result = fleet.roll("--broker-ids", "2", "--dry-run")

@@ -54,7 +54,9 @@ def roll_with_broken_properties(fleet: Fleet, node: Node) -> CompletedRun:
 
 
 def test_crash_loop_is_reported(fleet: Fleet) -> None:
-    """The start command exits with code 0, and systemd starts a new process every few seconds."""
+    """An invalid setting makes the broker crash after each start. The start command still exits
+    with code 0, and systemd restarts the broker 3 s after each crash. The tool must report a crash
+    loop, and warn about systemd's restarts only once."""
     node = fleet.nodes[2]
     override_unit(node, "Restart=on-failure", "RestartSec=3")
 
@@ -68,8 +70,9 @@ def test_crash_loop_is_reported(fleet: Fleet) -> None:
 
 
 def test_crash_loop_is_reported_when_systemd_gives_up(fleet: Fleet) -> None:
-    """At the start limit, systemd refuses starts until the interval passes or the unit is reset.
-    `Result=` does not show this, and stays `exit-code`."""
+    """An invalid setting makes the broker crash after each start. The unit allows only two starts
+    in 600 s, so systemd then refuses to start it. The tool must report that systemd gave up, and
+    suggest `systemctl reset-failed`."""
     node = fleet.nodes[2]
     limits = ("StartLimitBurst=2", "StartLimitIntervalSec=600")
     override_unit(node, "Restart=on-failure", "RestartSec=1", *limits)
@@ -86,8 +89,12 @@ def test_crash_loop_is_reported_when_systemd_gives_up(fleet: Fleet) -> None:
 def test_run_aborts_as_soon_as_the_journal_shows_a_broken_configuration(
     fleet: Fleet, restart: str
 ) -> None:
-    """The SSH user must be able to read the journal. The run aborts after two failed starts.
-    With Restart=no the tool makes both attempts, and otherwise systemd makes the second one."""
+    """An invalid setting makes every start fail. The SSH user may read the journal, so the tool
+    sees Kafka's error. The tool aborts once two starts have logged the same error.
+
+    With Restart=no, the tool sends both starts. With Restart=on-failure, systemd makes the second
+    attempt.
+    """
     node = fleet.nodes[2]
     override_unit(node, f"Restart={restart}", "RestartSec=2")
     node.system.run(f"usermod -a -G adm,systemd-journal {OPERATOR}")
@@ -110,8 +117,9 @@ def test_run_aborts_as_soon_as_the_journal_shows_a_broken_configuration(
 
 
 def test_kills_during_the_stop_and_the_start_are_reported(fleet: Fleet) -> None:
-    """The broker is killed during its shutdown, and again right after its start, which makes
-    systemd restart it."""
+    """The test kills the broker during its shutdown, and again right after its start. systemd
+    restarts the broker after the second kill. The roll must succeed, and report both the unclean
+    shutdown and systemd's restart."""
     node = fleet.nodes[3]
     run = launch(fleet, "--broker-ids", "3")
     run.wait_for("stopping it", STEP_TIMEOUT)
@@ -130,8 +138,8 @@ def test_kills_during_the_stop_and_the_start_are_reported(fleet: Fleet) -> None:
 
 
 def test_kill_by_systemd_stop_timeout_is_reported_and_the_roll_continues(fleet: Fleet) -> None:
-    """The JVM hangs during its shutdown, and systemd kills it after TimeoutStopSec. The start waits
-    until the broker's session expires, 9 s later."""
+    """The test freezes the JVM during its shutdown, so systemd kills it after 5 s. The tool must
+    warn about this short timeout, report the unclean shutdown, and finish the roll."""
     node = fleet.nodes[2]
     old_invocation = fleet.nodes[2].invocation
     override_unit(node, "TimeoutStopSec=5")
@@ -149,7 +157,9 @@ def test_kill_by_systemd_stop_timeout_is_reported_and_the_roll_continues(fleet: 
 
 
 def test_slow_ssh_login_delays_the_roll_but_does_not_abort_it(fleet: Fleet) -> None:
-    """PAM session modules run after authentication succeeds, but before the session opens."""
+    """A PAM module delays each SSH session on host 3 by 40 s, after the authentication has
+    succeeded. A run with a 10 s SSH timeout is refused. A run with the default timeout waits for
+    the session, and succeeds."""
     pam = fleet.systems[3].root / "etc/pam.d/sshd"
 
     with temporarily_edited(
@@ -165,7 +175,8 @@ def test_slow_ssh_login_delays_the_roll_but_does_not_abort_it(fleet: Fleet) -> N
 
 
 def test_host_with_hidepid_is_rolled_using_the_unit_state(fleet: Fleet) -> None:
-    """With hidepid=2, the SSH user `ops` cannot see other users' processes, including Kafka's."""
+    """With hidepid=2, the SSH user `ops` cannot see Kafka's process in /proc. The tool then gets
+    the state of the process from systemd, so every broker is still restarted."""
     system = fleet.systems[1]
     nodes = fleet.brokers
     old_invocations = {node.id: node.invocation for node in nodes}
@@ -199,7 +210,9 @@ def test_broker_that_was_started_by_hand_is_refused(fleet: Fleet) -> None:
 
 
 def test_unit_changes_without_a_daemon_reload_are_detected(systems: Fleet) -> None:
-    """systemd 252 itself does not detect that a unit has gained its first drop-in directory."""
+    """The tool must detect that a unit's files have changed since the last daemon-reload. The test
+    edits the unit file, adds a first drop-in file, and adds a second one. systemd 252 misses the
+    first drop-in file, so the tool has to detect that change itself."""
     system = systems.systems[1]
     directory = "etc/systemd/system"
     system.write(f"{directory}/other.service", "[Service]\nExecStart=/bin/sleep 999\n")
@@ -224,9 +237,12 @@ def test_unit_changes_without_a_daemon_reload_are_detected(systems: Fleet) -> No
 
 @pytest.mark.parametrize("verb", ["restart", "try-restart"])
 def test_external_restart_during_the_stop_is_detected(fleet: Fleet, verb: str) -> None:
-    """Another user runs `systemctl restart`, which cancels the tool's stop job and starts the
-    broker. `try-restart` does nothing to a unit that is stopping. Either way, the broker starts
-    exactly once."""
+    """Another user runs `systemctl restart` or `try-restart` while the tool stops broker 2.
+
+    `restart` starts the broker, so the tool must report "started-by-others". `try-restart` does
+    nothing to a unit that is stopping, so there is nothing to report. In both cases, the broker
+    starts exactly once.
+    """
     node = fleet.nodes[2]
     invocation_count = len(fleet.nodes[2].invocations())
     run = launch(fleet, "--broker-ids", "2,1")

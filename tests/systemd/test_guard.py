@@ -12,6 +12,9 @@ RESTART_TIMEOUT = 180.0  # s
 
 
 def test_guard_starts_the_broker_after_the_run_is_killed(fleet: Fleet) -> None:
+    """The tool is killed while broker 2 shuts down. The guard is a script on the host that starts
+    the broker when the tool's heartbeats stop. It must send exactly one start command. The next run
+    must report that the broker is running again."""
     node = fleet.nodes[2]
     old_invocation = node.invocation
     run = launch(fleet, "--broker-ids", str(node.id))
@@ -36,7 +39,9 @@ def test_guard_starts_the_broker_after_the_run_is_killed(fleet: Fleet) -> None:
 
 
 def test_host_with_kill_user_processes_is_reported(fleet: Fleet) -> None:
-    """With this setting, logind would kill the guard as soon as the tool's SSH session ends."""
+    """The guard is a script on the host that starts the broker if the tool dies. With
+    KillUserProcesses=yes, logind kills the guard when the tool's SSH session ends. The tool must
+    therefore warn that broker 1 has no guard."""
     system = fleet.nodes[1].system
     system.write("etc/systemd/logind.conf.d/kill.conf", "[Login]\nKillUserProcesses=yes\n")
     system.run("systemctl restart systemd-logind")

@@ -54,8 +54,9 @@ def node(fleet: Fleet) -> Iterator[Node]:
 def test_start_is_retried_if_the_broker_crashes_but_its_unit_stays_active(
     fleet: Fleet, node: Node
 ) -> None:
-    """If the marker file exists, the init script deletes it and runs /bin/false instead of
-    Kafka."""
+    """The marker file makes the init script run /bin/false instead of Kafka, for one start only.
+    systemd keeps the unit of an init script active even after its process exits. The tool must
+    still notice the crash, and start the broker again."""
     node.system.write(CRASH_ONCE_MARKER.lstrip("/"), "")
 
     result = fleet.roll("--broker-ids", str(node.id))

@@ -12,7 +12,8 @@ FULL_SUDO = f"{OPERATOR} ALL=(root) NOPASSWD: ALL\n"
 
 
 def test_each_host_reboots_once_and_its_broker_comes_back(fleet: Fleet) -> None:
-    """The unit is enabled on the first host only, to cover both enabled and disabled units."""
+    """Kafka's unit is enabled on host 1 only, so systemd starts that broker at boot. On the other
+    two hosts, the tool has to start the broker after the reboot."""
     old_boot_ids = {system.run(f"cat {BOOT_ID}") for system in fleet.systems.values()}
     fleet.systems[1].run("systemctl enable --quiet kafka")
 

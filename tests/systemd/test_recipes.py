@@ -36,6 +36,8 @@ def run_and_boot_hosts(fleet: Fleet, command: str) -> CompletedRun:
 
 
 def test_monthly_patching_is_silent_and_needs_only_its_sudoers_line(fleet: Fleet) -> None:
+    """The test runs the guide's monthly cron job, with only the guide's sudoers line installed. The
+    job must patch and reboot one host at a time, and print nothing."""
     systems = fleet.systems.values()
     cluster_file = fleet.home / ".kafka_discovery/main.yaml"
     cluster_file.parent.mkdir(exist_ok=True)
@@ -65,7 +67,8 @@ def test_monthly_patching_is_silent_and_needs_only_its_sudoers_line(fleet: Fleet
 
     for system in systems:
         assert system.run(f"cat {BOOT_ID}") not in boot_ids
-        # The apt-get stub logs the number of running JVMs, followed by its arguments.
+        # The apt-get stub logs the number of running JVMs, followed by its arguments. A count of
+        # "0" shows that Kafka was stopped during the call.
         calls = [line.split() for line in system.run("cat /var/log/patched").splitlines()]
         java_counts_and_verbs = [(fields[0], fields[-1]) for fields in calls]
         assert java_counts_and_verbs == [("0", "update"), ("0", "dist-upgrade")]

@@ -56,7 +56,9 @@ def test_broker_and_controller_on_one_host_are_restarted_by_their_own_units(
 
 
 def test_containers_on_one_machine_are_treated_as_separate_hosts(fleet: Fleet) -> None:
-    """Each container has its own processes and sshd, but all share the machine's boot id."""
+    """Containers on one machine share its boot id, although each has its own processes and sshd.
+    The test unmounts each host's private boot id to reproduce that. The tool must still treat them
+    as three hosts, and restart each broker once."""
     restore_own_boot_id = (
         f"cat /proc/sys/kernel/random/uuid > /etc/boot_id && mount --bind /etc/boot_id {BOOT_ID}"
     )
@@ -71,8 +73,9 @@ def test_containers_on_one_machine_are_treated_as_separate_hosts(fleet: Fleet) -
 def test_swapped_broker_and_controller_commands_are_refused(
     fleet_with_controllers: Fleet,
 ) -> None:
-    """Both units exist, and sudo allows stopping both. Only the properties files reveal that the
-    commands are swapped."""
+    """The broker commands name the controller's unit, and the controller commands name the broker's
+    unit. The tool reads each unit's properties file, and finds that the unit runs another node. It
+    must refuse the roll before it restarts anything."""
     fleet = fleet_with_controllers
     old_invocations = {node.id: node.invocation for node in fleet.nodes.values()}
     controller_options = command_options("systemctl", unit="kafka", option_prefix="controller-")

@@ -28,7 +28,9 @@ REQUIRE_TTY = f"Defaults requiretty\n{OPERATOR} ALL=(root) NOPASSWD: ALL\n"
 def test_roll_is_refused_if_sudo_would_reject_the_start_command(
     fleet: Fleet, sudoers: str, code: str, expected_error: str
 ) -> None:
-    """The .bashrc prints an unrelated tput error, which must not hide the message from sudo."""
+    """sudo requires either a password or a terminal for the start command. The tool could not start
+    the broker again, so it must refuse the roll and give the reason. The user's .bashrc prints an
+    unrelated tput error, which must not hide that reason."""
     root = fleet.nodes[2].system.root
 
     with (

@@ -23,14 +23,15 @@ DROP_IN = "/etc/systemd/system/kafka.service.d/release.conf"
 SWITCH_RELEASE = "/usr/local/bin/switch-release"
 RETENTION = "log.retention.hours=720\n"
 CHANGED_SETTING = "num.io.threads=6\n"
-# Like Kafka's own script, it builds the class path from the path that it was run with.
+# This script finds the jars relative to its own path, as Kafka's start script does.
 START_SCRIPT = f"""#!/bin/bash
 for jar in "$(dirname "$0")"/../libs/*.jar; do classes=${{classes:+$classes:}}$jar; done
 exec {units.JAVA} {units.LOGGING} -cp "$classes" {units.KAFKA} "$@"
 """
 EDIT_UNIT = f"sed -i s,{OLD},{NEW},g {DROP_IN} && systemctl daemon-reload"
 MOVE_LINK = f"ln -sfn {NEW} {LINK}"
-# For each layout: the lines of the unit, and the command that switches to the new release.
+# A layout is a way in which the unit refers to a release. Each entry has the lines of the unit, and
+# the command that switches to the new release.
 LAYOUTS = {
     "ExecStart": (f"ExecStart={OLD}/{START} {OLD}/{PROPERTIES}", EDIT_UNIT),
     "shell": (
@@ -103,8 +104,9 @@ LOGINS = {
 @pytest.mark.parametrize("login", LOGINS)
 @pytest.mark.parametrize("layout", ["ExecStart", "shell", "relative", "link"])
 def test_file_of_the_new_release_is_checked_before_the_run(releases, layout, login):
-    """The broker still runs Kafka 4.1, but its next start will use 4.4. The new release's file
-    first lacks the retention line, then is missing, and finally only changes num.io.threads."""
+    """The broker still runs Kafka 4.1, but its next start will use 4.4. The tool must therefore
+    check the properties file of 4.4. It refuses the roll if that file lacks the retention setting,
+    or does not exist. It accepts a file that only changes num.io.threads."""
     # ``layout`` is how the unit refers to the release, and ``login`` is what sudo allows.
     unit_lines, sudo = LOGINS[login]
     releases.start_old_release(layout, unit_lines)
@@ -140,8 +142,9 @@ def test_file_of_the_new_release_is_checked_before_the_run(releases, layout, log
     ],
 )
 def test_file_of_the_new_release_is_checked_before_the_start(releases, layout, login):
-    """The release is switched while the broker is stopped. If the new file lacks the retention
-    line, the broker is never started. If the file has a harmless change, the upgrade succeeds."""
+    """The --while-stopped command switches to a new release, which has its own properties file. If
+    that file lacks the retention setting, Kafka would delete old records, so the tool must not
+    start the broker. If the file only changes num.io.threads, the upgrade succeeds."""
     # ``layout`` is how the unit refers to the release, and ``login`` is what sudo allows.
     unit_lines, sudo = LOGINS[login]
     releases.start_old_release(layout, unit_lines)
@@ -174,15 +177,17 @@ def test_missing_properties_file_of_the_new_release_is_reported_after_the_switch
 
 
 def test_properties_file_with_a_relative_path_in_a_wrapper_is_partly_checked(releases):
-    """A wrapper script hides which file the next start will read, so the plan must not claim that
-    no setting differs. A line that is deleted from the current file is still detected."""
+    """The unit starts Kafka through a wrapper script, so the tool cannot tell which properties file
+    the next start will read. The plan must say "partly checked", and must not claim that no setting
+    differs. The tool still checks the file that the broker was started with."""
     releases.start_old_release("wrapper")
     result = releases.roll("--dry-run")
     assert result.exit_code == 0
     assert "partly checked" in result.output
     assert "no setting of" not in result.output
 
-    # The upgrade deletes the retention line, so the broker is left stopped (pid 0).
+    # The upgrade deletes the retention setting from that file. A start could now delete old
+    # records, so the tool leaves the broker stopped (pid 0).
     result = releases.roll("--while-stopped", f"sed -i /retention.hours/d {OLD}/{PROPERTIES}")
     assert result.exit_code == ExitCode.BROKER_DOWN
     assert result.code == "restart-loses-data"
@@ -196,8 +201,12 @@ def test_properties_file_with_a_relative_path_in_a_wrapper_is_partly_checked(rel
 
 @pytest.mark.parametrize("layout", ["ExecStart", "wrapper"])
 def test_broker_is_stopped_again_if_the_new_release_started_without_its_retention(releases, layout):
-    """With `ExecStart`, the upgrade command starts the broker itself. With `wrapper`, the tool
-    cannot know in advance which file the broker will read."""
+    """The new release's properties file lacks the retention setting, so Kafka would delete old
+    records. The tool cannot prevent the start here, so it must stop the broker again.
+
+    In the `ExecStart` case, the upgrade command starts the broker itself. In the `wrapper` case, a
+    wrapper script hides which properties file the broker will read.
+    """
     releases.start_old_release(layout, "Restart=always")
     releases.write_new_properties(releases.full_properties.replace(RETENTION, ""))
     upgrade = (
@@ -217,13 +226,15 @@ def test_broker_is_stopped_again_if_the_new_release_started_without_its_retentio
     time.sleep(5)
     assert releases.node.pid == 0
 
-    # A roll on the old release clears the recorded data loss.
+    # The tool remembers the risk of data loss between runs. A successful roll on the old release
+    # clears that record for later tests.
     releases.start_old_release(layout)
     assert releases.roll().exit_code == 0
 
 
 def test_documented_tarball_recipe_upgrades_a_broker(releases):
-    """The recipe's paths are moved to /srv, because the other tests use /opt/kafka."""
+    """The test runs the tarball commands from upgrade.rst, which must upgrade the broker from Kafka
+    4.1 to 4.4. It replaces /opt with /srv in them, because other tests use /opt/kafka."""
 
     def recipe(containing):
         return recipe_block(containing, "upgrade.rst").replace("/opt", "/srv")
