@@ -692,7 +692,7 @@ def test_controller_metrics_are_judged_unless_cached(controller_metrics, expecte
     empty `expected_reason` means that the cluster is healthy.
 
     In an idle cluster, the reported metadata lag can be large without a fault. The tool therefore
-    applies its 60 s limit to the difference between the controllers' lags."""
+    applies its 60 s limit to the difference between the standby controllers' lags."""
     readings = {
         node_id: MetricsReading(asked_at=100, answered_at=100, metrics=metrics)
         for node_id, metrics in zip(CONTROLLERS, controller_metrics, strict=False)
