@@ -72,7 +72,11 @@ def test_batch_is_chosen_again_if_a_new_topic_does_not_tolerate_it() -> None:
 
 
 def test_batch_keeps_the_brokers_that_a_new_topic_tolerates() -> None:
-    """Brokers 1 to 4 are chosen. A topic then appears only on 1 and 2, so 2 leaves the batch."""
+    """Brokers 1 to 4 are chosen as a batch. Then a topic appears only on brokers 1 and 2.
+
+    Stopping both would take that topic offline. The run must postpone broker 2, and still stop the
+    other three together.
+    """
     world = World(
         replace(
             FOUR_BROKERS_IN_PAIRS,
@@ -204,7 +208,11 @@ def test_neighbour_is_started_despite_one_lost_query(delay_s: float, share_host_
 
 
 def test_neighbour_with_a_running_start_command_gets_no_second_start() -> None:
-    """Broker 1's stop also stops its neighbours, brokers 2 and 3. Broker 3's start hangs."""
+    """Broker 1's stop also stops its neighbours, brokers 2 and 3. Broker 3's start hangs.
+
+    The run sends no further start command to a node while one is still running. Each broker
+    therefore gets exactly one.
+    """
     start_hangs = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=None),))
     behaviours = (HEALTHY_BROKER, BrokerBehaviour(log_recovery_s=60.0), start_hangs)
 
@@ -252,10 +260,11 @@ class NewTopicDuringHealthCheck(Registry):
 
 
 def test_no_health_check_runs_between_the_placement_request_and_the_stop() -> None:
-    """A health check after the placement request must be followed by another such request.
+    """The run must read the replica placement after its last health check before a stop.
 
-    The brokers are slow, so the tool repeats its health check before it stops brokers 1 and 2.
-    During that check, a topic appears that has replicas only on those two brokers.
+    The brokers are slow, so the run repeats its health check before it stops brokers 1 and 2.
+    During that check, a topic appears with replicas only on those two brokers. The run finds the
+    topic only if it reads the placement again.
     """
     slow_broker = BrokerBehaviour(response_time_s=0.9, process_search_s=8.0)
     world = World(replace(FOUR_BROKERS_IN_PAIRS, brokers=(slow_broker,) * 4, registry=KRAFT))
@@ -326,7 +335,11 @@ class DrainTaskThatFailsOnBroker2:
 
 
 def test_unstopped_broker_whose_pre_stop_tasks_ran_is_reported() -> None:
-    """Brokers 1 and 2 form a batch. Broker 1 is already drained when broker 2's task fails."""
+    """Brokers 1 and 2 form a batch. Broker 1 is already drained when broker 2's task fails.
+
+    The run aborts before it stops either broker. Its final message must list broker 1, which
+    remains drained.
+    """
     world = World(FOUR_BROKERS_IN_PAIRS)
     world.tasks = Tasks(pre_stop=[DrainTaskThatFailsOnBroker2()])
 
@@ -349,7 +362,11 @@ def test_failed_pre_stop_task_lists_no_other_broker_in_a_sequential_roll() -> No
 
 
 def test_frozen_broker_does_not_keep_the_rest_of_its_batch_down() -> None:
-    """Brokers 1 and 2 form the first batch, and broker 1 freezes."""
+    """Brokers 1 and 2 form the first batch, and broker 1 freezes for 300 s.
+
+    The run must start broker 2 without waiting for broker 1. Broker 2 may be down at most twice as
+    long as in a run without the freeze.
+    """
     schedule = replace(FOUR_BROKERS_IN_PAIRS, unhealthy_time_limit_s=600.0)
     baseline = SimulatedRun(schedule)
     freeze = Fault(FaultKind.FREEZES, node_index=0, after_stop=1, delay_s=0.5, duration_s=300.0)
@@ -460,7 +477,8 @@ def test_postponed_neighbour_with_another_host_name_is_started() -> None:
     assert result.eventually_up >= {1, 2, 3, 4}
 
 
-# In the second case, both hosts refuse at first, and the third attempt reaches only one of them.
+# Each case maps a broker id to the number of stop commands that its host refuses. In the second
+# case, both hosts refuse two attempts, and the third attempt reaches only broker 1's host.
 @pytest.mark.parametrize("refusals_by_broker", [{2: 1}, {1: 2, 2: 3}])
 def test_a_stop_that_does_not_reach_one_host_of_a_batch_is_tried_again(
     refusals_by_broker: dict[int, int],
@@ -474,7 +492,10 @@ def test_a_stop_that_does_not_reach_one_host_of_a_batch_is_tried_again(
 
 
 def test_skipped_broker_stays_skipped_when_another_stop_is_retried() -> None:
-    """In the first batch, broker 1 is restarted externally and broker 2's stop is refused once."""
+    """Brokers 1 and 2 form the first batch. Another user restarts broker 1, so the run skips it.
+
+    Broker 2's host refuses the first stop command. The retry must stop only broker 2.
+    """
     external_restart = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, node_index=0, delay_s=0.5)
     world = World(replace(FOUR_BROKERS_IN_PAIRS, registry=KRAFT, faults=(external_restart,)))
     refuse_stops(world, broker_id=2)
@@ -506,7 +527,8 @@ def test_marker_records_a_broker_that_went_down_after_its_restart(registry: str)
 def test_resume_command_omits_neighbours_outside_the_plan() -> None:
     """Only broker 1 is planned, but its stop also stops brokers 2 and 3, which aborts the run.
 
-    The resume command lists ``progress.left``. Broker 1 is in it because of its post-start task.
+    The resume command lists the planned brokers that have unfinished steps (``progress.left``).
+    Broker 1 is listed because its post-start task has not run. Brokers 2 and 3 must not be listed.
     """
     world = World(on_one_machine(max_unavailable=1, plan_size=1, post_start=TaskBehaviour()))
 

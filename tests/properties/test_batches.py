@@ -82,7 +82,8 @@ def breaks_a_partition(stopped_ids: set[int], case: Case) -> bool:
             staying_ids = set(partition.assigned) - set(partition.removing)
             min_isr = len(staying_ids) - 1 if topic.min_in_sync is None else topic.min_in_sync
             min_isr = max(min_isr, 1)
-            # A partition that could never spare a replica must keep all but one.
+            # Min ISR plus the margin may require every replica, which would forbid any stop.
+            # Such a partition may still lose one replica.
             required_count = min(min_isr + (case.margin or 0), len(staying_ids) - 1)
             in_sync = set(partition.in_sync) & staying_ids
             if case.margin is None and len(in_sync & stopped_ids) > 1:
@@ -123,7 +124,10 @@ def after_reassignments(placement: Placement) -> Placement:
 
 
 def eligible_ids(case: Case) -> list[int]:
-    """Return the ids that are eligible for the next batch. The leader is the last voter to go."""
+    """Return the ids that are eligible for the next batch.
+
+    The quorum leader is restarted after all other voters.
+    """
     ids = [broker.id for broker in case.plan]
     if case.quorum is None or not {voter.id for voter in case.quorum.voters[1:]} & set(ids):
         return ids

@@ -88,7 +88,11 @@ def restart_broker_1(partitions_at, **overrides):
 
 
 def test_blips_elsewhere_do_not_extend_the_wait_for_a_stuck_replica():
-    """Progress on another topic must not extend the time limit, which is 600 s."""
+    """Broker 3's replica of "stuck" never catches up, while other replicas lag only briefly.
+
+    A shrinking lag normally extends the 600 s time limit. The stuck replica makes no progress, so
+    the run must still be refused at about that limit.
+    """
 
     def partitions_at(elapsed_s):
         # Every 300 s, broker 4 drops out of the ISR of another topic, and catches up within 25 s.
@@ -108,7 +112,11 @@ def test_blips_elsewhere_do_not_extend_the_wait_for_a_stuck_replica():
 
 
 def test_a_lag_that_grows_before_it_shrinks_is_waited_for():
-    """The catch-up takes 1260 s, about twice the time limit of 600 s."""
+    """Broker 1's lag grows at first, and then shrinks until it reaches zero after 1260 s.
+
+    The tool measures progress from the peak of the lag, and progress extends the 600 s time limit.
+    The run must therefore wait for the whole catch-up before it stops broker 1.
+    """
 
     def partitions_at(elapsed_s):
         growing_lag = 1000 + elapsed_s * 10_000
@@ -127,7 +135,12 @@ def test_a_lag_that_grows_before_it_shrinks_is_waited_for():
 
 
 def test_accepted_flapping_partition_delays_a_stop_only_until_its_isr_is_full():
-    """The stop is due after about 110 s of checks, when broker 3 is out of the ISR until 155 s."""
+    """Broker 3 keeps dropping out of the ISR of "hot", which --accept-out-of-sync covers.
+
+    Broker 1's stop is due after about 110 s of health checks. Broker 3 is out of the ISR then, so
+    the stop would leave only one replica in sync. The run must wait until broker 3 rejoins at 155
+    s, and then stop broker 1 at once.
+    """
 
     def partitions_at(elapsed_s):
         # Broker 3 rejoins the ISR after 55 s, 155 s and so on.
@@ -154,7 +167,11 @@ def test_long_catch_up_hits_the_time_limit_if_the_lag_cannot_be_read():
 
 @each_cluster_kind
 def test_flapping_partition_aborts_the_run_and_suggests_isr_grace(cluster_kind):
-    """A follower of partition hot-0 briefly leaves the ISR once a minute."""
+    """A follower of partition hot-0 briefly leaves the ISR once a minute.
+
+    Each dropout breaks the streak of healthy checks, so the run gives up at the time limit. It must
+    suggest --isr-grace, which tolerates brief dropouts.
+    """
     world, result = roll(cluster_kind, brokers=6, load=FLAPPING, unhealthy_time_limit_s=120.0)
 
     assert result.exit_code in (3, 4)  # the run gives up before or after its first stop
@@ -167,7 +184,11 @@ def test_flapping_partition_aborts_the_run_and_suggests_isr_grace(cluster_kind):
 @each_cluster_kind
 @pytest.mark.parametrize("option", [{"isr_grace_s": 60.0}, {"accepted_topics": ("hot",)}], ids=str)
 def test_all_brokers_of_a_flapping_partition_are_restarted(cluster_kind, option):
-    """The flapping partition belongs to the topic "hot", and has a replica on every broker."""
+    """A replica of the topic "hot" keeps dropping out of the ISR.
+
+    All three brokers host that topic. Either --isr-grace or --accept-out-of-sync must let the roll
+    finish. The run warns about the accepted partition at most once.
+    """
     world, result = roll(cluster_kind, brokers=3, load=FLAPPING, **option)
 
     assert result.exit_code == 0
@@ -193,9 +214,11 @@ def test_stops_that_rely_on_a_flapping_replica_get_one_warning(cluster_kind):
     ids=["keeps dropping out", "drops out rarely", "is restarted next"],
 )
 def test_a_broker_that_keeps_dropping_out_loses_its_grace(flapping_id, period_s, expected_stops):
-    """Each drop lasts 45 s, but --isr-grace does not cover a second drop within 120 s.
+    """One broker drops out of the ISR for 45 s in every ``period_s``.
 
-    Broker 1 is exempt, because it is the one that is about to be restarted.
+    --isr-grace 60s tolerates such a dropout only if the broker was in sync for the previous 120 s.
+    Broker 4 therefore blocks the stop with a period of 75 s, but not with one of 200 s. That rule
+    does not apply to broker 1, because the run is about to restart it.
     """
 
     def partitions_at(elapsed_s):
@@ -213,7 +236,10 @@ def test_a_broker_that_keeps_dropping_out_loses_its_grace(flapping_id, period_s,
 
 
 def test_an_accepted_replica_that_drops_out_before_its_stop_is_not_waited_for():
-    """Broker 1 never rejoins the ISR, so a run that waited for it would time out."""
+    """Broker 1 drops out of the ISR of "orders" before its stop, and never rejoins.
+
+    --accept-out-of-sync covers that topic, so the run must finish without waiting for the replica.
+    """
 
     def partitions_at(elapsed_s):
         return [
@@ -278,6 +304,11 @@ def test_isr_grace_covers_only_a_brief_and_harmless_dropout(
 
 
 def test_a_stop_waits_for_a_blip_on_its_partitions_without_a_new_streak():
+    """Broker 2 drops out of the ISR for 20 s, beginning 5 s before broker 1's stop is due.
+
+    The two brokers share partitions, so the stop must wait for broker 2. --isr-grace covers the
+    dropout, so the run does not have to repeat its streak of healthy checks.
+    """
     baseline, _ = roll("KRaft", brokers=4, load=BackgroundLoad(), plan_size=1)
     stop_due_s = baseline.stops[0].at - baseline.began
     blip = Fault(FaultKind.OUT_OF_SYNC, node_index=1, delay_s=stop_due_s - 5.0, duration_s=20.0)
@@ -327,6 +358,11 @@ def test_stop_waits_for_a_partition_in_grace_although_min_isr_allows_it():
 def test_one_long_gc_pause_is_tolerated_but_two_reset_the_streak(
     cluster_kind, pause_times_s, resets_streak
 ):
+    """Broker 3 pauses for 5 s, once or twice, during the health checks before the first stop.
+
+    The tool tolerates a single pause. A second pause within 120 s makes the cluster unhealthy, so
+    the streak of healthy checks starts over and the stop comes later.
+    """
     faults = tuple(
         Fault(FaultKind.FREEZES, node_index=2, delay_s=pause_at - 0.1, duration_s=5.0)
         for pause_at in pause_times_s

@@ -20,7 +20,7 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.world import World
 
-STREAK_S = 20  # three checks, 10 s apart
+STREAK_S = 20  # a stop needs three healthy checks in a row, which are 10 s apart
 THREE_BROKERS = Schedule(brokers=(BrokerBehaviour(),) * 3, check_count=3, check_interval_s=10.0)
 
 
@@ -173,9 +173,7 @@ def test_broker_with_broken_metrics_is_not_reported_as_down() -> None:
         replace(THREE_BROKERS, unhealthy_time_limit_s=60.0, faults=(metrics_outage,))
     )
 
-    assert (
-        run.result.exit_code == ExitStatus.ENDED_EARLY
-    )  # stopped early; 5 would mean that a broker may be down
+    assert run.result.exit_code == ExitStatus.ENDED_EARLY
     assert run.world.stopped_ids == [1, 2]
 
 
@@ -268,7 +266,11 @@ def test_paused_run_stops_nothing_until_it_is_resumed() -> None:
 
 
 def test_run_paused_during_pre_stop_tasks_does_not_stop_the_broker() -> None:
-    """The operator pauses the run 60 s after it begins, and resumes it at 5060 s."""
+    """The operator pauses the run at 60 s, during a pre-stop task, and resumes it at 5060 s.
+
+    The earlier health checks are stale by then. The first stop must wait for a new streak of
+    healthy checks, which takes STREAK_S.
+    """
     schedule = replace(THREE_BROKERS, pre_stop=TaskBehaviour(duration_s=100.0))
 
     run = run_and_check_invariants(Operator(pause_key_presses=((0, 60.0), (0, 5060.0))), schedule)

@@ -43,7 +43,11 @@ def errors_with(world: World, code: str) -> list[str]:
 
 
 def test_catch_up_survives_a_burst_that_outlasts_the_time_limit():
-    """The burst sets the catch-up back by 200 s, and the time limit is 120 s."""
+    """A burst of writes adds 200 s to broker 1's catch-up, which exceeds the 120 s time limit.
+
+    After a burst, the tool measures progress from the new peak of the lag. The lag keeps shrinking
+    from there, so the run must keep waiting.
+    """
 
     def lag_after(seconds):
         burst = 20_000 if seconds > 100 else 0  # takes 200 s to replicate
@@ -56,7 +60,11 @@ def test_catch_up_survives_a_burst_that_outlasts_the_time_limit():
 
 
 def test_the_wait_is_not_extended_after_the_maintenance_window():
-    """The catch-up would take 2000 s. Its progress extends the wait only within the window."""
+    """Broker 1 would need 2000 s to catch up, but the maintenance window closes after 600 s.
+
+    Progress extends the time limit only while the window is open. The run must give up about one
+    time limit after the window closes, at the latest.
+    """
     world = lagging_world(
         lag_after=lambda seconds: 2000 - seconds, operator=Operator(window_s=600.0)
     )
@@ -70,7 +78,11 @@ def test_the_wait_is_not_extended_after_the_maintenance_window():
 
 
 def test_a_short_catch_up_may_end_after_the_maintenance_window():
-    """The stop follows about 110 s of checks, so the 100 s catch-up outlasts the window."""
+    """Broker 1 is stopped after about 110 s of health checks, and then needs 100 s to catch up.
+
+    The maintenance window closes at 150 s, during the catch-up. The run still waits for the usual
+    120 s time limit, which is long enough to succeed.
+    """
     world = lagging_world(
         lag_after=lambda seconds: 100 - seconds, operator=Operator(window_s=150.0)
     )
@@ -79,7 +91,11 @@ def test_a_short_catch_up_may_end_after_the_maintenance_window():
 
 @pytest.mark.parametrize(("hours", "expected_warnings"), [(2, 0), (4, 1)])
 def test_catch_up_that_would_take_many_hours_causes_one_warning(hours, expected_warnings):
-    """An estimate of over three hours gets a warning, which says how to remove the throttle."""
+    """Broker 1 catches up on a throttled topic, at a rate that would take two or four hours.
+
+    The tool warns once if its estimate exceeds three hours. The warning says how to remove the
+    throttle.
+    """
 
     def lag_after(seconds):
         # At one record per second the catch-up would take hours, but it completes after 600 s.
@@ -97,7 +113,11 @@ def test_catch_up_that_would_take_many_hours_causes_one_warning(hours, expected_
 
 
 def test_catch_up_that_only_starts_slowly_causes_no_warning():
-    """The lag shrinks by one record per second for 40 s, and then about 500 times as fast."""
+    """The lag shrinks by one record per second for 40 s, and then about 500 times as fast.
+
+    At the first rate, the catch-up would take 25 hours. The tool warns about a long catch-up only
+    after it has measured the rate for 120 s, and by then the estimate is short.
+    """
     world = lagging_world(lag_after=lambda seconds: 90_000 - seconds - 500 * max(seconds - 40, 0))
 
     assert world.run().exit_code == 0
@@ -106,7 +126,11 @@ def test_catch_up_that_only_starts_slowly_causes_no_warning():
 
 @pytest.mark.parametrize(("topic", "is_the_cause"), [("big", True), ("topic", False)])
 def test_final_error_blames_a_leftover_throttle_only_if_its_topic_lags(topic, is_the_cause):
-    """The lagging topic is "big"."""
+    """Broker 1's lag on the topic "big" keeps growing, so the run gives up.
+
+    ``topic`` has a leftover replication throttle. Only a throttle on "big" can explain the lag, so
+    only then does the error show how to remove the throttle.
+    """
     world = lagging_world(lag_after=lambda seconds: 1000 + 100 * seconds)
     world.registry.client.throttled = {topic: (FOLLOWER_THROTTLE,)}
 

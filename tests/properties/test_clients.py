@@ -110,7 +110,11 @@ def test_lockout_goes_unnoticed_without_watch_clients():
 def test_healthy_roll_warns_only_about_a_broker_without_client_traffic(
     cluster_kind, elects_leaders
 ):
-    """Without elections, a restarted broker may lead nothing yet, and so receive no writes."""
+    """No broker rejects clients, so the run normally prints no warning.
+
+    Without leader elections, a restarted broker may lead no partition yet, and so receive no
+    writes. The run then warns once that it saw no writes, but still succeeds.
+    """
     world = make_world(cluster_kind, elects_leaders=elects_leaders, plan_size=2)
 
     assert world.run().exit_code == 0
@@ -214,6 +218,11 @@ def test_a_few_records_on_the_restarted_leader_are_treated_as_resumed_traffic():
 
 
 def test_stall_is_not_cleared_when_the_load_rises_on_other_brokers():
+    """Writes to "ledger" stall on broker 1 after its restart. Later, the other brokers get more.
+
+    The topic's total write rate recovers, but broker 1 still receives none of those writes. The run
+    must report the stall and stop no other broker.
+    """
     world = make_world("KRaft", unhealthy_time_limit_s=300.0)
     logs = world.clients.add_topic("ledger", partitions=4)
 
@@ -233,6 +242,11 @@ def test_stall_is_not_cleared_when_the_load_rises_on_other_brokers():
 
 @pytest.mark.parametrize("seed", [1, 2])
 def test_without_elections_the_broker_that_locks_consumers_out_is_blamed(seed):
+    """Broker 1 rejects consumers after its restart, and the tool elects no leaders.
+
+    The consumers stall only when Kafka itself makes broker 1 a leader again. The run may have
+    restarted another broker by then, but must blame only broker 1.
+    """
     world = make_world("KRaft", elects_leaders=False, background_load=BackgroundLoad(seed=seed))
     lock_consumers_out_of_broker_1(world)
 
@@ -280,6 +294,10 @@ def test_unreadable_rebalance_setting_implies_no_election():
 
 
 def test_brokers_without_any_writes_cause_a_warning_even_with_quiet():
+    """The cluster has no producers, so the run cannot see that restarted brokers reject clients.
+
+    The run succeeds, but must warn that it saw no writes.
+    """
     world = make_world("KRaft", locked_out=ALL_BROKERS, plan_size=2)
     world.clients._producers = ()
 
@@ -298,11 +316,14 @@ def test_brokers_without_any_writes_cause_a_warning_even_with_quiet():
 def test_signal_before_clients_return_warns_and_keeps_the_broker_in_the_resume_command(
     after_stop_s, is_recorded
 ):
-    """Broker 1 rejects clients after its restart, and SIGTERM arrives before they return.
+    """Broker 1 rejects clients after its restart. SIGTERM arrives ``after_stop_s`` after its stop.
 
-    The broker is still down 2 s after its stop, has just become a leader at 70 s, and has led for a
-    while at 90 s. Only then have writes been missing for the 15 s that it takes to record a lockout
-    in the recovery marker.
+    The run has seen no writes through broker 1, so it always warns and lists broker 1 in the resume
+    command.
+
+    The run records a lockout only if a leader has received no writes for 15 s. Broker 1 is still
+    down at 2 s, and has only just become a leader at 70 s. Only the signal at 90 s comes late
+    enough.
     """
     world = make_world(
         "KRaft", locked_out=ALL_BROKERS, signals=(Signal(after_stop=1, delay_s=after_stop_s),)
@@ -332,7 +353,8 @@ def lock_consumers_out_of_broker_1(world):
         def work(second, group=group, original_work=group.work):
             if was_restarted(world, broker_id=1):
                 for log in (*group._logs, group.offsets_log):
-                    # This affects only consumers, because producers run first in each second.
+                    # The producers have already written in this simulated second, so only the
+                    # consumers find the partition unreachable.
                     if log.leader == 1:
                         log.is_reachable = False
             original_work(second)
@@ -416,7 +438,11 @@ def test_signal_records_no_lockout_until_a_second_offset_reading_confirms_the_st
 
 
 def test_resume_command_omits_a_broker_whose_clients_returned_before_the_signal():
-    """At the signal, broker 1 serves clients again, but its health checks are not finished."""
+    """SIGTERM arrives when broker 1 serves clients again, but before its health checks finish.
+
+    The resume command would restart broker 1 again if its clients had not returned. They have
+    returned, so the command lists only the other brokers.
+    """
     world = make_world("KRaft", signals=(Signal(after_stop=1, delay_s=120.0),))
 
     assert world.run().exit_code == 143
@@ -428,7 +454,11 @@ def test_resume_command_omits_a_broker_whose_clients_returned_before_the_signal(
 
 
 def test_lockout_is_recorded_and_the_resume_command_includes_its_broker():
-    """Broker 2 rejects clients after its restart. "orders" is the busiest simulated topic."""
+    """Broker 2 rejects clients after its restart, so the run aborts.
+
+    The recovery marker must record broker 2 and its stalled topics, beginning with the busiest one,
+    "orders". The resume command must restart broker 2 again.
+    """
     world = make_world("KRaft", locked_out=(2,))
 
     result = world.run()
@@ -474,6 +504,8 @@ def test_later_run_stops_only_the_stalled_broker(groups):
     """An earlier run recorded stalled topics or consumer groups on broker 2.
 
     All four brokers are planned. Only broker 2 may be restarted, because that could be the fix.
+
+    The clients are still stalled after that restart, so the run aborts and keeps the record.
     """
     world = world_with_lockout_of_broker_2(is_fixed=False, groups=groups)
 
@@ -522,9 +554,11 @@ def test_expired_lockout_is_cleared_and_does_not_block_the_run():
     ids=["only another broker", "only the stalled broker", "both brokers"],
 )
 def test_ignored_lockout_is_kept_unless_the_roll_finishes(plan, is_kept):
-    """--ignore-clients matches both topics of the lockout, "orders" and "clicks".
+    """An earlier run recorded that clients of "orders" and "clicks" stalled on broker 2.
 
-    The roll is treated as finished only if it restarted the stalled broker along with others.
+    --ignore-clients matches both topics, so the record does not block this run. A run that restarts
+    broker 2 and another broker is treated as a finished roll, and clears the record. A restart of a
+    single broker keeps the record for later runs.
     """
     world = world_with_lockout_of_broker_2(is_fixed=False, plan=plan, ignored=["orders", "cl*"])
 
@@ -596,9 +630,11 @@ def test_stalled_broker_that_leads_nothing_is_not_blamed_again():
     ids=["topic", "most topics", "group", "broker"],
 )
 def test_lockout_is_cleared_at_once_if_its_topic_group_or_broker_is_gone(lockout_fields):
-    """The cluster has "orders", but no topic "deleted" or "also-deleted", and no broker 9.
+    """An earlier run recorded a lockout that names a topic, group or broker that no longer exists.
 
-    The group "idle" has no committed offsets, like a deleted group.
+    That traffic can never return, so the run must clear the record without waiting for it. Of the
+    named topics, only "orders" exists. There is no broker 9. The group "idle" has no committed
+    offsets, so it looks like a deleted group.
     """
     world = world_with_lockout_of_broker_2(is_fixed=True, plan=(3,), **lockout_fields)
     group = world.clients.add_group("idle", topic="orders", commit_s=5)
@@ -640,7 +676,11 @@ def test_deleted_topic_does_not_end_the_lockout_of_the_others():
 
 
 def test_lockout_is_kept_while_its_broker_is_stopped():
-    """Broker 2 is absent but still a preferred leader, so it is not treated as removed."""
+    """An earlier run recorded that broker 2 rejects clients. Broker 2 is now unregistered.
+
+    The tool clears such a record if the broker was removed from the cluster. Broker 2 is still a
+    preferred leader, so the tool treats it as only stopped. The record stays and blocks the run.
+    """
     world = world_with_lockout_of_broker_2(is_fixed=False, plan=(3,))
     original_observe = world.registry.observe
 
@@ -677,7 +717,11 @@ def test_lockout_of_a_group_ends_although_its_first_offset_reads_fail():
 
 
 def test_missing_describe_acl_on_a_group_is_reported_without_waiting():
-    """Waiting for the stalled group would add at least the time limit of 120 s to the run."""
+    """An earlier run recorded the group "shipping" as stalled. This run may not read its offsets.
+
+    Waiting cannot fix a missing ACL. The run must be refused after the usual health checks
+    (``streak_s``), without also waiting for the 120 s time limit.
+    """
     world = world_with_lockout_of_broker_2(is_fixed=True, plan=(3,), groups=("shipping",))
     source = world.registry.offset_source()
     source.committed = raising(RegistryDenied("denied"))

@@ -46,9 +46,10 @@ def test_stop_does_not_rely_on_a_broker_that_has_just_died() -> None:
 
 
 def test_stop_does_not_rely_on_stale_metadata_from_a_fenced_broker() -> None:
-    """When a frozen broker resumes, it responds at once with stale metadata and appears healthy.
+    """Broker 1 freezes for 9.5 s just before the third stop, and KRaft fences it after 9 s.
 
-    Broker 1 freezes just before the third stop, for long enough to be fenced (over 9 s).
+    When broker 1 resumes, its stale metadata still shows it in the ISR. A stop that relied on that
+    metadata would put a partition under min ISR, which `keeps_min_isr` detects.
     """
     schedule = Schedule(
         brokers=(BrokerBehaviour(),) * 3, registry=KRAFT, unhealthy_time_limit_s=150.0
@@ -76,9 +77,11 @@ def test_stop_does_not_rely_on_stale_metadata_from_a_fenced_broker() -> None:
 def test_stop_does_not_rely_on_a_voter_that_has_just_frozen(
     combined: bool, expected_reason: str
 ) -> None:
-    """A frozen voter appears caught up for 3 s.
+    """One of three voters freezes for 20 s, just before another voter's stop is due.
 
-    If the voter is also a broker, the reported reason is its partitions rather than the quorum.
+    The quorum still reports the frozen voter as caught up for 3 s. The run must detect the freeze
+    anyway, and wait until it is over. If the voter is also a broker (``combined``), the run gives
+    its partitions as the reason instead of the quorum.
     """
     roles = "brokers" if combined else "controllers"
     schedule = Schedule(
@@ -97,7 +100,11 @@ def test_stop_does_not_rely_on_a_voter_that_has_just_frozen(
 
 
 def test_two_voters_in_one_batch_are_not_stopped_together() -> None:
-    """A node may have become a voter after the batch was chosen."""
+    """The chosen batch has two voters, as if one node had become a voter after the choice.
+
+    Only one voter may be down at a time. The check before the stop must therefore move one of the
+    two to a second batch.
+    """
 
     class WorldWithoutPlacement(World):
         exposes_placement = False  # so the batch is the first two nodes of the plan
@@ -170,7 +177,11 @@ def test_gate_check_for_the_controller_does_not_delay_other_starts(
 def test_externally_stopped_broker_leaves_its_batch_and_the_rest_wait_for_it(
     restarted_id: int, remaining_id: int
 ) -> None:
-    """The rest of the batch was judged safe to stop while this broker was still up."""
+    """Brokers 1 and 3 form a batch. Another user restarts one of them 2 s before the stop is due.
+
+    The run skips that broker. It approved the other broker's stop while both were still up, so it
+    must delay that stop until the skipped broker is running again.
+    """
     behaviours = (BrokerBehaviour(unregisters_after_s=3.0, process_search_s=1.0),) * 4
     schedule = Schedule(brokers=behaviours, registry=KRAFT, max_unavailable=2, replication_factor=2)
     baseline = SimulatedRun(schedule)

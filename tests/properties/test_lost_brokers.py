@@ -132,6 +132,11 @@ def test_the_guard_stays_until_the_broker_has_joined_the_cluster(
 
 @each_cluster_kind
 def test_broker_is_started_after_openrc_times_out_on_stopping_it(cluster):
+    """OpenRC's stop command gives up after 5 s, before the broker has exited.
+
+    OpenRC then still lists the service as started, and ignores a start command. The run must reset
+    that state with another stop command, and bring the broker back within 20 s.
+    """
     slow_broker = BrokerBehaviour(
         exits_after_s=8.0,
         uses_openrc=True,
@@ -145,7 +150,11 @@ def test_broker_is_started_after_openrc_times_out_on_stopping_it(cluster):
 
 @pytest.mark.parametrize("uses_exporters", [False, True])
 def test_a_broker_whose_metrics_never_come_back_is_not_reported_as_down(uses_exporters):
-    """Broker 1 of 2 loses its metrics during its restart, so only broker 2 is left to resume."""
+    """Broker 1 comes back from its restart, but its metrics stay unavailable.
+
+    The run aborts, and must report missing metrics instead of a broker that is down. Broker 1 has
+    been restarted, so the resume command lists only broker 2.
+    """
     metrics_outage = Fault(FaultKind.PROXY_DOWN, after_stop=1, delay_s=2.0, duration_s=FOREVER)
     world = World(Schedule(uses_exporters=uses_exporters, faults=(metrics_outage,)))
 

@@ -65,7 +65,11 @@ def test_batches_contain_only_the_selected_brokers_in_order(
 
 
 def test_brokers_that_were_restarted_before_are_in_no_batch() -> None:
-    """Adjacent ids share a partition, so the remaining brokers pair up as 2, 4 and 3, 6."""
+    """Brokers 1 and 5 were just restarted manually, so --started-before skips them.
+
+    Brokers with adjacent ids share a partition, and cannot be in one batch. Broker 2 is therefore
+    paired with broker 4, and broker 3 with broker 6.
+    """
     world = CliWorld(SIX_BROKERS)
     world.restart_by_hand(1, 5)
 
@@ -74,7 +78,10 @@ def test_brokers_that_were_restarted_before_are_in_no_batch() -> None:
 
 
 def test_batches_follow_the_canary_in_the_same_or_a_resumed_run() -> None:
-    """The batches follow the racks {1, 4}, {2, 5} and {3, 6}, but the canary goes alone."""
+    """The racks are {1, 4}, {2, 5} and {3, 6}, and each rack normally forms a batch.
+
+    Broker 1 is the canary, so it is restarted alone. That leaves broker 4 alone in the last batch.
+    """
     arguments = (*MAX_UNAVAILABLE_2, "--canary", "1")
 
     # The operator confirms after the canary, so the same run continues.
@@ -234,7 +241,11 @@ def test_guard_starts_an_unplanned_neighbour_with_another_host_name() -> None:
 
 
 def test_a_completed_upgrade_is_not_repeated_for_a_neighbour_that_was_stopped_again() -> None:
-    """Broker 2's stop also stops the upgraded broker 1, which the resume command must not list."""
+    """Broker 1 is upgraded. Then broker 2's stop also stops broker 1, which aborts the run.
+
+    Both brokers have been upgraded by the end of the run, so the resume command must list only
+    brokers 3 to 6.
+    """
     behaviours = (
         BrokerBehaviour(),
         BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES)),
@@ -256,10 +267,11 @@ def test_a_completed_upgrade_is_not_repeated_for_a_neighbour_that_was_stopped_ag
 def test_controller_failure_on_its_own_host_is_not_blamed_on_this_run(
     kind: FaultKind, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A dedicated controller fails right after a broker's stop. Blaming the stop would abort.
+    """A dedicated controller fails by coincidence, right after a broker's stop.
 
-    The tool does not know the controller's host here, because DescribeQuorum returns no endpoints
-    before Kafka 3.9.
+    The run would abort if it concluded that its stop command had hit the controller. It must finish
+    instead, although it does not know the controller's host. The test hides that host, as
+    DescribeQuorum does before Kafka 3.9.
     """
     original_describe = Controllers.describe
     monkeypatch.setattr(

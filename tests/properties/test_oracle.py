@@ -1,4 +1,7 @@
-"""Tests of the oracle: a faulty tool breaks an invariant, and time under min ISR is measured."""
+"""Tests of the oracle, which is the code that judges a simulated run.
+
+The oracle must detect a faulty tool, and must measure the time under min ISR correctly.
+"""
 
 from dataclasses import replace
 
@@ -85,7 +88,12 @@ def run_with_external_start(start: Fault) -> SimulatedRun:
     ids=["the broker is running", "the start is never sent"],
 )
 def test_abort_is_not_allowed_after_an_external_start_that_launches_nothing(start: Fault) -> None:
-    """Only broker 1 is planned, so broker 2 (index 1) stays up and there is no second stop."""
+    """The invariants allow a run to abort if another user's start command launches a broker.
+
+    Neither start launches one here, because the run restarts only broker 1. The first case starts
+    broker 2, which is already running. The second case waits for a second stop, which never comes.
+    An abort must therefore violate the invariant.
+    """
     run = run_with_external_start(start)
 
     assert run.result.exit_code == 0

@@ -35,7 +35,11 @@ CONTROLLER_ID = 1  # the active controller when a simulated run begins
 def test_a_post_start_task_that_fails_for_one_broker_is_run_for_the_others(
     failing_hosts: set[str], expected_hosts: list[str], resume_ids: str
 ) -> None:
-    """Brokers 1 to 4 form the first batch. The run stops after it, which leaves 5 and 6."""
+    """Brokers 1 to 4 form the first batch, and the post-start task fails for some of them.
+
+    The run must run the task for the rest of the batch before it aborts. The resume command lists
+    the brokers whose task failed, and brokers 5 and 6, which were not restarted.
+    """
     completed_hosts = []
 
     class Undrain:
@@ -113,7 +117,11 @@ def stop_times_by_broker(run: SimulatedRun) -> dict[int, float]:
 
 
 def test_the_controller_is_stopped_once_the_others_of_its_batch_have_left() -> None:
-    """Broker 1 is the controller. Brokers 2 and 3, the rest of its batch, take 2 s to leave."""
+    """Brokers 1 to 3 form a batch, and broker 1 is the active controller.
+
+    The run stops the controller after the others have left the cluster. They take 2 s to leave, so
+    the controller's stop must come 2 to 3 s after theirs.
+    """
     slow_to_unregister = BrokerBehaviour(unregisters_after_s=2.0)
 
     run = SimulatedRun(
@@ -199,7 +207,11 @@ def test_the_controller_of_a_batch_is_not_stopped_once_the_run_has_to_end(
 
 
 def test_unstopped_controller_is_not_reported_down_after_a_second_signal() -> None:
-    """Both signals arrive while the controller, broker 1, waits for broker 2 to leave first."""
+    """Brokers 1 and 2 form a batch. Broker 1 is the controller, so the run stops broker 2 first.
+
+    Two signals arrive while broker 2 is leaving the cluster, and the second aborts the run at once.
+    Broker 1 was never stopped, so the final message must not mention it.
+    """
     slow_to_unregister = BrokerBehaviour(unregisters_after_s=5.0)
     two_signals = (Signal(after_stop=1, delay_s=0.5), Signal(after_stop=1, delay_s=2.0))
 
@@ -217,7 +229,11 @@ def test_unstopped_controller_is_not_reported_down_after_a_second_signal() -> No
 
 
 def test_the_controller_of_a_batch_is_not_stopped_once_the_stop_of_another_has_failed() -> None:
-    """The controller, broker 1, is in a batch with broker 2 and would be stopped after it."""
+    """Brokers 1 and 2 form a batch, and broker 2's host refuses every stop command.
+
+    Broker 1 is the controller, so its stop comes only after broker 2's. The run must therefore give
+    up without stopping either broker.
+    """
     world = World(FOUR_BROKERS_IN_PAIRS)
     refuse_stops(world, broker_id=2, times=99)
 

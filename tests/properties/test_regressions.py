@@ -1130,7 +1130,10 @@ def test_crash_loop_is_given_up_early_only_for_a_permanent_error(
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
 def test_slow_marker_write_does_not_allow_a_stop_on_a_stale_check(registry: str) -> None:
-    """The 20 s write makes the health check too old (over 15 s), so it has to be repeated."""
+    """Writing the recovery marker takes 20 s, between the last health check and the stop.
+
+    Here a stop needs a health check that is at most 15 s old, so the run must check again.
+    """
     run = SimulatedRun(Schedule(registry=registry, marker_write_s=20.0))
 
     assert run.result.exit_code == 0
@@ -1168,9 +1171,10 @@ def test_external_stop_since_the_last_check_blocks_the_next_stop() -> None:
 def test_a_broker_that_died_since_the_last_check_holds_up_the_next_stop(
     uses_exporters: bool,
 ) -> None:
-    """Broker 3 crashes after the last health check, during the slow marker write.
+    """Broker 3 crashes after the last health check, while the run writes the recovery marker.
 
-    It stays registered in ZooKeeper for 18 s, and the tool cannot ping it.
+    ZooKeeper still lists broker 3 for 18 s, and the tool cannot ping the brokers here. The run must
+    detect the crash anyway, and delay its first stop until broker 3 is back.
     """
     crash = Fault(FaultKind.CRASHES, node_index=2, delay_s=6.0)
     behaviours = (HEALTHY_BROKER, HEALTHY_BROKER, BrokerBehaviour(restarts_on_crash=True))
@@ -1222,7 +1226,11 @@ def test_a_broker_that_died_in_the_first_check_holds_up_the_first_stop() -> None
 
 
 def test_a_broker_that_died_while_slow_metrics_were_read_holds_up_the_stop() -> None:
-    """The dead broker stays registered in ZooKeeper for 18 s, and the tool cannot ping it."""
+    """Broker 2's metrics take 12 s to read, and broker 1 crashes shortly before broker 3's stop.
+
+    ZooKeeper still lists broker 1 for 18 s, and the tool cannot ping the brokers here. The run must
+    detect the crash anyway, and must not stop broker 3.
+    """
     schedule = Schedule(
         brokers=(
             HEALTHY_BROKER,
@@ -1242,9 +1250,14 @@ def test_a_broker_that_died_while_slow_metrics_were_read_holds_up_the_stop() -> 
 
 
 def test_flapping_broker_blocks_a_batch_until_a_full_streak() -> None:
-    """Broker 1's heap is full, so it repeatedly pauses for 8 s and runs for 1.5 s.
+    """Broker 1 pauses six times, as if its heap were full, just when the second batch is due.
 
-    A new streak of four checks takes 30 s, so the next batch cannot begin before the fourth pause.
+    Each pause lasts 8 s, and a new one begins every 9.5 s. Repeated pauses make the cluster
+    unhealthy, so the run needs a new streak of four healthy checks before the next stop.
+
+    The checks are 10 s apart, so that streak takes at least 30 s. The fourth pause (``faults[3]``)
+    begins 28.5 s after the first. The second batch must therefore begin later than the fourth pause
+    does.
     """
     schedule = kraft_schedule(
         brokers=(HEALTHY_BROKER,) * 6,
@@ -1270,9 +1283,11 @@ def test_flapping_broker_blocks_a_batch_until_a_full_streak() -> None:
 
 @pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
 def test_nothing_is_stopped_while_the_heap_of_a_broker_is_full(registry: str) -> None:
-    """The broker repeatedly pauses for 6 s and runs for 1.5 s.
+    """Broker 4 repeatedly pauses for 6 s and runs for 1.5 s, as if its heap were full.
 
-    No session expires, and every request eventually gets a response.
+    The pauses are too short to expire its session, so the cluster does not notice them. The tool
+    pings the brokers and treats repeated pauses as unhealthy. It must stop no broker before the
+    last pause.
     """
     faults = tuple(
         Fault(FaultKind.FREEZES, node_index=3, delay_s=1 + 7.5 * index, duration_s=6.0)
@@ -1341,9 +1356,10 @@ def test_stop_does_not_rely_on_a_broker_that_froze_just_before(schedule: Schedul
 
 
 def test_a_broken_connection_starts_no_broker_in_the_middle_of_a_task() -> None:
-    """The guard on the host must not start the broker before the 900 s task has finished.
+    """The SSH connections break while a 900 s post-stop task runs on the tool's machine.
 
-    The task runs on the tool's machine, so the guard cannot see that it is still running.
+    The guard on the host starts the broker if the tool dies, and it cannot see this task. Here the
+    tool is still alive, so the broker must stay down until the task has finished.
     """
     ssh_cut = Fault(FaultKind.SSH_CUT, node_index=None, after_stop=1, delay_s=60.0)
     schedule = Schedule(
@@ -1485,7 +1501,11 @@ def test_brief_ssh_outage_after_reacquiring_the_lock_does_not_abort_the_run() ->
 @pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
 @pytest.mark.parametrize("outage_s", [100.0, 1500.0])
 def test_broker_is_started_if_ssh_is_lost_during_its_task(outage_s: float, registry: str) -> None:
-    """Either the run or the guard may start the broker."""
+    """SSH fails while broker 1 is down for its post-stop task.
+
+    Broker 1 must come back. Either the run starts it after the outage, or the guard on its host
+    does.
+    """
     outage = fault_after_first_stop(FaultKind.SSH_REFUSED, delay_s=10.0, duration_s=outage_s)
     task = TaskBehaviour(duration_s=30.0)
 
@@ -1509,6 +1529,10 @@ def test_guard_starts_the_broker_if_the_run_is_killed_during_its_task(task: Task
 
 
 def test_a_broker_that_stops_for_20_minutes_is_started_though_the_run_was_killed() -> None:
+    """The run is killed 10 s into broker 1's shutdown, which takes 20 minutes.
+
+    The guard on the host must wait for the old process to exit, and then start the broker.
+    """
     kill = Signal(after_stop=1, delay_s=10.0, kill=True)
     world = World(
         Schedule(
@@ -1568,7 +1592,9 @@ def test_crash_loop_that_began_between_checks_blocks_the_next_stop(
 ) -> None:
     """Broker 3 begins to crash every minute while the run is delayed before broker 2's stop.
 
-    Broker 3 is in sync for most of each minute, so a single check after the delay could miss that.
+    Broker 3 is in sync for most of each minute, so a single check could miss the crashes. After a
+    long delay, the run requires a whole new streak of 12 healthy checks. The crashes break every
+    streak, so broker 2 is never stopped.
     """
     crash_loop = BrokerBehaviour(crashes_after_s=(60.0,) * 200, restarts_on_crash=True)
     schedule = Schedule(
@@ -1611,7 +1637,11 @@ def test_broker_that_left_while_metrics_were_read_blocks_the_stop() -> None:
 
 
 def test_broker_restarted_again_externally_is_not_reported_as_down() -> None:
-    """The broker recovers, and the cluster is unhealthy at the end for an unrelated reason."""
+    """The run restarts broker 1. Later, another user restarts it again, and it comes back.
+
+    The run aborts for an unrelated reason: the check command keeps failing. Broker 1 is up by then,
+    so the summary must not list it as down.
+    """
     external_restart = Fault(kind=FaultKind.RESTARTED_EXTERNALLY, after_stop=2, delay_s=9.0)
     failing_check = Fault(
         kind=FaultKind.CHECK_COMMAND_FAILS, after_stop=2, delay_s=8.0, duration_s=30_000.0
@@ -1642,7 +1672,11 @@ def test_guard_starts_a_broker_whose_only_start_hangs() -> None:
 
 @pytest.mark.parametrize("outage_s", [55.0, 60.0, 65.0])
 def test_broker_that_exited_during_a_zookeeper_outage_is_started_again(outage_s: float) -> None:
-    """The new process exits without ZooKeeper, and the outage ends near the 60 s time limit."""
+    """Broker 1's new process exits because ZooKeeper is down.
+
+    The outage ends at about the 60 s time limit, when the run gives up on a broker. Broker 1 must
+    be started again whether ZooKeeper returns just before or just after that limit.
+    """
     outage = fault_after_first_stop(FaultKind.ZOOKEEPER_DOWN, delay_s=1.0, duration_s=outage_s)
     schedule = Schedule(brokers=(BrokerBehaviour(needs_zookeeper=True),) * 3, faults=(outage,))
 
@@ -1665,10 +1699,10 @@ def test_background_threads_print_nothing_after_the_final_message() -> None:
 
 
 def test_broker_whose_stop_takes_effect_after_its_neighbour_left_is_started() -> None:
-    """Broker 1's stop takes effect after 80 s, and broker 2, on the same host, leaves first.
+    """Broker 1's stop command takes effect only after 80 s, and also stops broker 2 on that host.
 
-    The stop seems to have hit the wrong node, so the run aborts and the guard has to start broker
-    1.
+    Broker 2 leaves the cluster first, so the run concludes that the command hit the wrong node, and
+    aborts. Broker 1 goes down later, and the guard on its host must start it.
     """
     delayed_stop = CommandBehaviour(effect_after_s=80.0, exits_after_s=20.0, stops_nodes=ALL_NODES)
     stops_both = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES))
@@ -1696,8 +1730,9 @@ def test_broker_whose_stop_takes_effect_after_its_neighbour_left_is_started() ->
 def test_kill_after_the_clean_shutdown_marker_is_not_an_unclean_shutdown() -> None:
     """Kafka completes its shutdown while the stop command is trying to kill it.
 
-    The kill is sent after 12 s and takes 5 s, but Kafka exits on its own after about 13 s (5 + 8).
-    It has written its clean shutdown file, so no unclean shutdown may be reported.
+    The kill is sent after 12 s and would take effect 5 s later. Kafka stops responding after 5 s
+    and exits 8 s later, which is before the kill takes effect. It has written its clean shutdown
+    file, so the run must not report an unclean shutdown.
     """
     killing_stop = CommandBehaviour(
         exits_after_s=None, kills_after_s=12.0, kill_delay_s=5.0, is_visible_on_host=False
@@ -1717,9 +1752,11 @@ def test_kill_after_the_clean_shutdown_marker_is_not_an_unclean_shutdown() -> No
 
 
 def test_each_long_ssh_outage_requires_a_new_streak() -> None:
-    """Two SSH outages delay broker 2's stop. In the second, broker 3 begins a crash loop.
+    """Two SSH outages delay broker 2's stop. During the second, broker 3 begins a crash loop.
 
-    Broker 3 is up between crashes, so the stop needs a full streak of checks since its last launch.
+    A single health check could find broker 3 up between two crashes. The run therefore requires a
+    new streak of 12 healthy checks after each long outage. All 12 must come after broker 3's latest
+    launch.
     """
     ssh_outage = partial(
         fault_after_first_stop, FaultKind.SSH_REFUSED, node_index=1, duration_s=300.0
@@ -1753,7 +1790,11 @@ def test_each_long_ssh_outage_requires_a_new_streak() -> None:
 def test_start_command_does_not_restart_a_broker_whose_stop_hit_its_neighbour(
     registry: str,
 ) -> None:
-    """Broker 1's stop hits broker 2 instead. Broker 1's start command would restart it."""
+    """Broker 1's stop command stops broker 2 instead, so broker 1 keeps running.
+
+    Broker 1's start command acts like `systemctl restart`, and would take broker 1 down as well.
+    The run must start only broker 2, and abort.
+    """
     behaviour = BrokerBehaviour(
         start_is_restart=True, stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=OTHER_NODE)
     )

@@ -20,7 +20,8 @@ from tests.simulation.schedule import BrokerBehaviour, Schedule
 from tests.support.worlds.schedules import NEVER_STARTS
 
 SECRET = "hunter2"
-# Each value begins with `false`, because --notify and --check-command really run.
+# The tool really runs the values of --notify and --check-command, so each value begins with the
+# harmless command `false`.
 VALUES_WITH_SECRET = (
     f"false --token {SECRET}",
     f"false --token {SECRET} {{broker_id}}",
@@ -155,7 +156,11 @@ def test_ordinary_names_and_settings_are_never_masked() -> None:
 
 
 def test_resume_command_is_not_masked() -> None:
-    """Together, the two option values resemble `curl -u user:password`."""
+    """In the resume command, two harmless option values together resemble `curl -u user:password`.
+
+    The tool normally masks such a password. The operator has to run the resume command, so that
+    command must stay intact.
+    """
     arguments = ("--check-command=true curl", "--process-pattern=java -u 1000:1000")
     world = WorldWithOutputs(replace(THREE_BROKERS, brokers=(NEVER_STARTS,) * 3))
     outputs = world.run_and_collect_outputs(*arguments)

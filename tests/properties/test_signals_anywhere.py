@@ -55,7 +55,11 @@ def test_signal_at_any_line_leaves_no_broker_down_and_gives_a_valid_exit_code(
 
 
 def test_signal_in_an_unhealthy_cluster_does_not_suppress_the_outcome() -> None:
-    """``result`` is None if the signal escaped as an exception, so that the run has no outcome."""
+    """Broker 2 crashes after the first stop. Each run gets a signal at a different line of code.
+
+    A run that has stopped a broker must always report an outcome. ``result`` is None if the signal
+    escaped as an exception instead.
+    """
     crash = Fault(FaultKind.CRASHES, node_index=1, after_stop=1, delay_s=2.0)
     schedule = Schedule(check_count=1, unhealthy_time_limit_s=20.0, faults=(crash,))
 

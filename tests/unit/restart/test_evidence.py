@@ -329,9 +329,10 @@ def test_evidence_text_omits_metrics_that_were_not_read() -> None:
 
 
 def test_new_process_is_recognised_by_its_uptime_if_the_host_clock_went_back() -> None:
-    """The readings are taken 100 s after the stop, so a new process has a shorter uptime than that.
+    """The host's clock went back, so a process seems to predate the old JVM (``start_ms=5``).
 
-    ``start_ms=5`` is earlier than the start of the old JVM.
+    The tool then decides by the uptime. The readings are taken 100 s after the stop, so a process
+    is new only if its uptime is under 100 s.
     """
     young_process = replace(NEW_JVM_RUNNING, jvm=Jvm(start_ms=5, uptime_ms=5_000))
 
@@ -538,8 +539,9 @@ def test_stop_without_effect_reports_the_result_of_its_command(
 ):
     """The broker is still running at the time limit. The error must say whether it may yet stop.
 
-    It may if the stop command was not seen to exit. It also may if the host cannot detect a
-    shutdown (``is_stopping`` is None), until the longest possible shutdown has passed.
+    The broker may yet stop if the run has not seen the stop command exit. If the host cannot detect
+    a shutdown (``is_stopping`` is None), the run also assumes for 330 s that one may be in
+    progress. After that, the error says that the broker was not restarted.
     """
     reading = replace(OLD_JVM_RUNNING, shows_metrics=False, host_says_stopping=is_stopping)
     context = messages.FailureContext(

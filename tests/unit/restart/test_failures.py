@@ -110,7 +110,10 @@ def test_retry_is_announced_until_the_same_cause_has_occurred_twice() -> None:
 
 
 def test_confirmed_cause_is_kept_if_the_log_becomes_unreadable() -> None:
-    """The first two reads both give the cause "x is wrong", which confirms it."""
+    """The node exits four times. Its log says "x is wrong" twice, and is empty after that.
+
+    Two reads with the same error confirm the cause. The later exits must not clear it.
+    """
     node = FailingNode(CONFIG_ERROR_LOG, CONFIG_ERROR_LOG, EMPTY_LOG)
     for invocation in "abcd":
         node.failures.note_end(evidence_of_exit(invocation=invocation), again_in=None)

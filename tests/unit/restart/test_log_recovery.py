@@ -69,7 +69,10 @@ def seconds_waited(
 
 @pytest.mark.parametrize("line_format", LOG_FORMATS.values(), ids=LOG_FORMATS)
 def test_recovered_segments_extend_the_limit(line_format: str) -> None:
-    """The recovery takes 1500 s, and the time limit is only 600 s."""
+    """The recovery takes 1500 s, and the time limit is only 600 s.
+
+    Each recovered segment restarts the time limit, so the run must wait for the whole recovery.
+    """
     assert seconds_waited(line_format) == RECOVERY_S
 
 

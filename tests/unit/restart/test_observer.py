@@ -41,7 +41,10 @@ def record_process_searches(harness: RestartHarness) -> list[float]:
 
 @ONLY_WITH_METRICS
 def test_refusal_to_stop_an_unresponsive_node_quotes_the_error(make_restart: MakeRestart) -> None:
-    """The simulated metrics proxy responds with 404 if it cannot reach the JVM."""
+    """The JVM does not respond, so the simulated metrics proxy returns HTTP 404.
+
+    The run stops only a broker that it has seen running. Its refusal must quote the 404.
+    """
     harness = make_restart()
     harness.server.jvm.is_responding = False
 
@@ -233,7 +236,10 @@ def test_host_is_queried_once_per_check(make_restart: MakeRestart) -> None:
 
 @ONLY_WITHOUT_METRICS
 def test_log_recovery_uses_the_total_that_the_node_reports(make_restart: MakeRestart) -> None:
-    """None is reported when the recovery is over."""
+    """The broker recovers 80 logs, so every progress event must give 80 as the total.
+
+    The event that marks the end of the recovery carries None.
+    """
     harness = make_restart(BrokerBehaviour(log_recovery_s=100.0, log_count=80))
     totals = set()
     harness.restart.events.recovers = lambda recovery: totals.add(
@@ -247,10 +253,11 @@ def test_log_recovery_uses_the_total_that_the_node_reports(make_restart: MakeRes
 
 @pytest.mark.parametrize("checks_before_crash", [0, 2], ids=["before both checks", "after them"])
 def test_dead_but_registered_node_is_not_treated_as_serving(checks_before_crash: int) -> None:
-    """A node crashes before or after two checks, and stays registered until its session expires.
+    """A node crashes before or after two checks, which are 7 s apart.
 
-    A node that serves for 6 s without its process suggests that the run was watching another node's
-    process. The checks are 7 s apart, but a leftover registration must not lead to that conclusion.
+    If a node keeps serving for 6 s after its process has exited, the run concludes that it was
+    watching the wrong process. A crashed node stays registered until its session expires. The run
+    must not mistake that leftover registration for a node that is serving.
     """
     harness = RestartHarness(BY_HOST_WITH_EXPORTER)
     harness.restart.prepare_stop()
@@ -400,7 +407,11 @@ def test_without_a_registry_only_nodes_on_the_same_machine_are_queried(
 def test_hosts_with_unknown_machine_ids_are_not_treated_as_one_machine(
     make_restart: MakeRestart,
 ) -> None:
-    """The crashed broker 2 would be started if it were known to share the machine of broker 1."""
+    """Broker 2 has crashed, and the machine ids of brokers 1 and 2 are both unknown (None).
+
+    The run starts a missing node only if that node shares broker 1's machine. Two unknown ids do
+    not prove that, so the run must not start broker 2.
+    """
     harness = make_restart()
     harness.other_server.crash(harness.other_server.jvm)
     harness.host._prober.machine = harness.roll.hosts[2]._prober.machine = None

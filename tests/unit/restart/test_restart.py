@@ -584,7 +584,8 @@ def test_failed_restart_ends_in_time_and_reports_the_broker_state(
         # The wait is extended while no start command can reach the host.
         allowed_s += HOST_AWAY_LIMITS * case.time_limit_s
     assert harness.since_stop_s < allowed_s
-    # Unless start_fails is set, the final message suggests running the start command.
+    # The final message normally suggests running the start command. start_fails suppresses that
+    # advice, and must be set exactly when the error says that this command failed.
     assert harness.restart.status.start_fails is ("[start-failed]" in str(raised.value))
 
 
@@ -714,9 +715,10 @@ def test_command_with_an_unknown_result_is_not_reported_as_failed(
 def test_restarting_start_command_is_not_sent_after_the_guard_started_the_broker(
     make_restart: MakeRestart,
 ) -> None:
-    """During the SSH outage, the guard misses the tool's heartbeats and starts the broker.
+    """During an SSH outage, the guard misses the tool's heartbeats and starts the broker.
 
-    The broker therefore has its second JVM although the tool sent no start command.
+    The start command acts like `systemctl restart`, so it would stop that new JVM. The tool must
+    not send the command when SSH works again.
     """
     harness = make_restart(
         BrokerBehaviour(start_is_restart=True, responds_after_s=60.0),
@@ -733,7 +735,12 @@ def test_restarting_start_command_is_not_sent_after_the_guard_started_the_broker
 def test_broker_is_started_only_once_after_an_ssh_outage(
     make_restart: MakeRestart, has_guard: bool, expected_starts: int
 ) -> None:
-    """A guard starts the broker during the outage, so the tool's own start is not needed."""
+    """The host is unreachable for 200 s while the broker is stopped.
+
+    If the host has a guard, the guard starts the broker and the tool must send no start command.
+    Otherwise, the tool sends one after the outage. In both cases, the broker gets exactly one new
+    JVM.
+    """
     harness = make_restart(BrokerBehaviour(start_is_restart=True, guard_survives_logout=has_guard))
 
     harness.stop()
@@ -799,7 +806,11 @@ def test_process_that_was_seen_to_exit_is_started_again_after_15_s(
 def test_no_start_is_sent_while_systemd_restarts_a_process_that_no_check_sees(
     make_restart: MakeRestart,
 ) -> None:
-    """Twelve crashes, 5.1 s apart, take over a minute. Only the initial start command is sent."""
+    """Twelve new processes crash too quickly for a check to see them.
+
+    systemd restarts the broker 5.1 s after each crash, so the crashes take over a minute. The run
+    postpones its retry whenever systemd's restart counter rises, so it sends only the first start.
+    """
     harness = make_restart(
         BrokerBehaviour(crashes_after_s=(0.01,) * 12, restarts_on_crash=True, restart_delay_s=5.1),
         time_limit_s=600,
@@ -817,7 +828,11 @@ def test_no_start_is_sent_while_systemd_restarts_a_process_that_no_check_sees(
 def test_no_start_is_sent_while_the_registration_of_a_killed_process_lingers(
     make_restart: MakeRestart,
 ) -> None:
-    """The start follows `stop`, which must not return until the broker's session has expired."""
+    """The stop command kills the broker, which stays registered until its session expires.
+
+    The run sends the start command only after `stop` returns. `stop` must therefore wait until the
+    session has expired.
+    """
     harness = make_restart(
         BrokerBehaviour(stop=CommandBehaviour(takes_effect=False, kills_after_s=0.0))
     )
@@ -866,10 +881,10 @@ def test_cached_metrics_of_the_old_process_do_not_delay_the_start(
 def test_older_process_is_not_mistaken_for_the_started_one(
     make_restart: MakeRestart, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The first start has no effect.
+    """The first start has no effect, and a node of another cluster runs on the same host.
 
-    If the run mistook the foreign node's process for the new broker, it would not send the second
-    start.
+    The run retries a start only if the broker has no new process. The other node's process is older
+    than the stop command, so the run must ignore it and send a second start.
     """
     # The host has no systemd unit.
     monkeypatch.setattr(Machine, "_unit_lines", lambda *_: iter(()))
@@ -897,7 +912,11 @@ def test_slow_registry_gets_a_longer_timeout(make_restart: MakeRestart) -> None:
 
 
 def test_metrics_are_not_read_from_a_member_that_is_stopping(make_restart: MakeRestart) -> None:
-    """After 19 s the broker is still registered, and its last reading still predates the stop."""
+    """The broker stays registered for the first 20 s of its shutdown.
+
+    Reading metrics is expensive for a stopping broker, so the run skips them during that time.
+    After 19 s, the latest reading must still be the one from before the stop.
+    """
     harness = make_restart(
         BrokerBehaviour(unregisters_after_s=20.0, stop=CommandBehaviour(exits_after_s=30.0))
     )
@@ -1019,7 +1038,10 @@ def test_unclean_shutdown_is_reported_once_and_only_as_far_as_known(
 
 
 def test_exit_just_before_the_time_limit_is_a_successful_stop(make_restart: MakeRestart) -> None:
-    """The process exits within the 120 s limit, but its stop command runs past the limit."""
+    """The process exits within the 120 s limit, but its stop command runs past the limit.
+
+    The run has seen the process exit, so it must report no problem.
+    """
     harness = make_restart(
         BrokerBehaviour(exits_after_s=113.0, stop=CommandBehaviour(exits_after_s=125.0))
     )
@@ -1046,7 +1068,11 @@ def test_guard_that_cannot_be_armed_is_reported(make_restart: MakeRestart) -> No
 def test_stop_without_effect_is_reported_early_and_monitored_until_the_limit(
     make_restart: MakeRestart, exit_code: int, expected_code: str
 ) -> None:
-    """The time limit is 120 s."""
+    """The stop command exits, but the broker keeps running.
+
+    The run must warn within 20 s. The broker could still stop later, so the run monitors it for the
+    whole 120 s time limit before it aborts.
+    """
     codes_after_20_s: list[str] = []
     harness = make_restart(BrokerBehaviour(stop=replace(STOP_WITHOUT_EFFECT, exit_code=exit_code)))
     harness.clock.call_later(20, lambda: codes_after_20_s.extend(harness.codes))
@@ -1126,7 +1152,11 @@ def test_stop_of_the_wrong_node_is_reported_early(make_restart: MakeRestart) -> 
 
 
 def test_frozen_neighbour_is_not_reported_as_wrongly_stopped(make_restart: MakeRestart) -> None:
-    """The neighbour has left the cluster, but its process is still running."""
+    """Broker 1's stop command does nothing. Broker 2, on the same host, happens to freeze.
+
+    Broker 2 leaves the cluster, but its process keeps running. The run blames the stop command only
+    if that process is gone, so it must report that the command had no effect.
+    """
     behaviour = broker_with_stop(stops_nodes=OTHER_NODE, takes_effect=False)
     neighbour_freezes = fault_after_stop(
         FaultKind.FREEZES, delay_s=0.5, duration_s=200.0, node_index=1
@@ -1375,9 +1405,16 @@ def test_hanging_process_is_waited_for_if_it_belongs_to_the_broker(
     brokers_on_host: int,
     expected_starts: int,
 ) -> None:
-    """The broker leaves the cluster at once, gets SIGTERM after ``stop_delay_s``, and exits after
-    50 s. A run that waits for the exit needs one start. A run that suspects a neighbour's process
-    starts too early, and needs a second start."""
+    """The broker leaves the cluster at once, but its process exits only 50 s after the stop.
+
+    The process begins its shutdown after ``stop_delay_s``. The run normally waits for the exit, and
+    then one start command is enough.
+
+    The first case is the exception. The host has a second broker, and shows that the process is not
+    shutting down. The run concludes that it is watching the other broker's process, and sends the
+    start command early. That command does nothing while the old process runs, so the run needs a
+    second one.
+    """
     hanging_broker = BrokerBehaviour(
         exits_after_s=50.0 - stop_delay_s,
         is_shutdown_detectable=is_shutdown_detectable,
@@ -1504,6 +1541,11 @@ def test_externally_started_broker_is_not_started_again(
 def test_process_older_than_the_start_command_is_detected(
     make_restart: MakeRestart, is_started_externally: bool
 ) -> None:
+    """Either another user or the run launches the new process.
+
+    The other user's process is 40 s old when the run sends its start command. The run must detect
+    that its own command did not launch that process.
+    """
     harness = make_restart()
 
     harness.stop()
@@ -1587,6 +1629,11 @@ def register_broker(harness: RestartHarness, port_responds: bool) -> None:
 
 @ONLY_WITH_METRICS
 def test_registration_by_another_process_prevents_a_second_start(make_restart: MakeRestart) -> None:
+    """The start command launches nothing, but another process registers with the broker's id.
+
+    The run does not retry a start while the id is registered. It sees no new JVM either, so it
+    reports the broker as down.
+    """
     harness = make_restart(broker_with_starts(NO_EFFECT))
 
     harness.stop()
@@ -1683,9 +1730,10 @@ def stub_log_errors(
 def test_broker_that_is_fixed_during_the_second_read_of_its_log_comes_back(
     make_restart: MakeRestart,
 ) -> None:
-    """Finding the same configuration error twice normally aborts the restart.
+    """Two new processes crash, and the run reads the same configuration error after each crash.
 
-    Here, systemd starts a working third process during the second read.
+    A repeated error normally aborts the restart. Here, systemd launches a working third process
+    while the run reads the log for the second time. The run must wait for that process.
     """
     harness = make_restart(
         BrokerBehaviour(crashes_after_s=(2.0, 2.0), restarts_on_crash=True), time_limit_s=600
@@ -1724,9 +1772,10 @@ def test_restart_by_systemd_is_reported_without_a_restart_counter(
 def test_log_errors_are_reported_once_per_start_without_delaying_it(
     make_restart: MakeRestart,
 ) -> None:
-    """The starts succeed without an effect, so the backoff begins at 60 s.
+    """Every start command exits with code 0 but launches nothing.
 
-    Three retries fit into the time limit, and the 4 s reads must not add to their delays.
+    The run retries such a start after 60, 120 and 240 s. It reads the broker's log once per start,
+    and quotes the logged error. Each read takes 4 s, which must not delay the next retry.
     """
     harness = make_restart(
         broker_with_starts(*[CommandBehaviour(takes_effect=False, stdout="it runs already")] * 9),
@@ -1846,7 +1895,11 @@ def test_wait_continues_while_log_recovery_makes_progress(make_restart: MakeRest
 def test_segments_are_read_from_the_log_if_the_metrics_show_only_logs(
     make_restart: MakeRestart,
 ) -> None:
-    """The log shows a new segment each second, which extends the wait past the 120 s limit."""
+    """The metrics count only whole logs, and show no recovery progress for 400 s.
+
+    The broker's log file shows a newly recovered segment each second. A new segment restarts the
+    120 s time limit, so the run must wait until the recovery is over.
+    """
     harness = make_restart()
     # The metrics show no progress for 800 readings (400 s).
     simulate_log_recovery(harness, [LogRecovery(remaining=2, total=2)] * 800)
@@ -1899,6 +1952,11 @@ def test_newly_seen_log_directory_is_treated_as_recovery_progress(
 def test_log_is_read_at_most_every_30_s_and_only_during_startup(
     make_restart: MakeRestart, behaviour: BrokerBehaviour, expected_reads: int
 ) -> None:
+    """The run reads the broker's log every 30 s while a new process is starting.
+
+    A 100 s recovery therefore gets three reads, and a 25 s recovery gets none. A slow shutdown or
+    stop command is not part of the startup, and causes no read.
+    """
     harness = make_restart(behaviour)
     read_times = list[float]()
     real_count = harness.host.count_loaded_logs
@@ -1917,7 +1975,11 @@ def test_log_is_read_at_most_every_30_s_and_only_during_startup(
 
 @ONLY_WITHOUT_METRICS
 def test_recovery_progress_is_reset_for_a_new_process(make_restart: MakeRestart) -> None:
-    """Progress is read every 30 s, so three reports precede the crash. None marks the reset."""
+    """The broker crashes 100 s into its log recovery, and systemd restarts it.
+
+    The run reads the progress every 30 s, so it reports three values before the crash. It must then
+    report None to reset the progress, and count the new process's logs from the beginning.
+    """
     harness = make_restart(
         BrokerBehaviour(log_recovery_s=300.0, crashes_after_s=(100.0,), restarts_on_crash=True),
         time_limit_s=600,
@@ -1945,7 +2007,11 @@ def test_recovery_progress_is_reset_for_a_new_process(make_restart: MakeRestart)
 
 @ONLY_WITH_METRICS
 def test_stalled_log_recovery_times_out(make_restart: MakeRestart) -> None:
-    """The remaining count only alternates between 4 and 3, so the 120 s limit expires."""
+    """The number of logs left to recover alternates between 4 and 3.
+
+    The run treats only a new lowest number as progress. It therefore gives up at the 120 s time
+    limit, and reports that the broker is still starting.
+    """
     harness = make_restart()
     simulate_log_recovery(
         harness, [LogRecovery(remaining=remaining, total=4) for remaining in (4, 3) * 400]

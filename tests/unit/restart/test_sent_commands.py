@@ -117,10 +117,11 @@ def test_only_start_commands_that_reached_the_host_are_counted(
     ],
 )
 def test_failed_start_is_treated_as_active_for_a_while(command_result, time_limit_s, done_after_s):
-    """A start command fails, hangs or loses its connection. Some kill the broker when they give up.
+    """A start command fails, hangs or loses its connection.
 
-    A failed command is treated as a risk for 15 s after it exits. One that is not seen to exit is a
-    risk for the time limit or 120 s, whichever is longer.
+    Some start commands kill the broker when they give up, so the run treats a failed command as
+    active for 15 s after its exit. If the run sees no exit, it treats the command as active for the
+    time limit or 120 s, whichever is longer.
     """
     clock = WorldClock()
     commands = make_commands(clock, command_result, time_limit_s=time_limit_s)
@@ -133,7 +134,12 @@ def test_failed_start_is_treated_as_active_for_a_while(command_result, time_limi
 
 
 def test_host_query_detects_the_end_of_a_start_whose_result_was_lost() -> None:
-    """The first call learns that the command has exited, which begins a 15 s grace period."""
+    """A start command loses its connection.
+
+    The first call learns from the host that the command has exited. The command may have failed,
+    and some failed start commands kill the broker. The run therefore treats the command as done
+    only 15 s later.
+    """
     clock = WorldClock()
     commands = make_commands(clock)
     commands.starts = [sent_command(clock, CONNECTION_BROKE, still_runs=lambda: False)]
