@@ -1,4 +1,7 @@
-"""The guard of a node: `guard.sh` runs in a real shell, next to processes that look like nodes."""
+"""The guard, which starts a stopped broker if the tool dies.
+
+These tests run `guard.sh` in a real shell, with sleeping processes in place of Kafka.
+"""
 
 import os
 import shlex
