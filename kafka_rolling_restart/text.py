@@ -73,6 +73,9 @@ LOGINS = {
     ),
 }
 CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
+# what `quoted` makes of a value with control characters, and one escape sequence in that
+PRINTF_QUOTED = re.compile(r"""\"\$\(printf %b '((?:[^']|'"'"')*)'\)\"""")
+PRINTF_ESCAPE = re.compile(r"\\([\\nt]|0[0-7]{3})")
 SECRET_IN_ADDRESS = re.compile(r"://[^/\s]+@")
 IN_BACKTICKS = re.compile(r"`([^`]*)`")
 IN_QUOTES = re.compile(r"""(?s)(?<!\w)['"].*['"]""")  # to the last quote, as quotes may be nested
@@ -167,9 +170,23 @@ def roughly(seconds: float) -> str:
 def masked(text: str) -> str:
     """Return a text in which everything that looks like a secret is masked: ``password=...``,
     ``--token ...``, ``://user:password@host``."""
+    text = PRINTF_QUOTED.sub(_masked_printf, text)
     for pattern in SECRETS_OUTSIDE_PROSE:
         text = pattern.sub(rf"\1{MASK}", text)
     return _masked_prose(text)
+
+
+def _masked_printf(match: re.Match[str]) -> str:
+    """Mask the original of a `quoted` value, and quote it again. An escaped line end or tab no
+    longer separates two words, so it would hide a secret from the patterns."""
+
+    def unescaped(escape: re.Match[str]) -> str:
+        named = {"\\": "\\", "n": "\n", "t": "\t"}
+        return named.get(escape[1]) or chr(int(escape[1], 8))
+
+    original = PRINTF_ESCAPE.sub(unescaped, match[1].replace(INNER_QUOTE, "'"))
+    safe = masked(original)
+    return match[0] if safe == original else quoted(safe)
 
 
 def _masked_prose(text: str) -> str:
@@ -189,6 +206,7 @@ def masked_message(message: str) -> str:
     A colon marks a secret only within backticks or quotes: `masked` would hide the reason in "sudo
     rejected the password: REASON".
     """
+    message = PRINTF_QUOTED.sub(_masked_printf, message)
     message = IN_BACKTICKS.sub(lambda command: f"`{masked(command[1])}`", message)
     message = IN_QUOTES.sub(lambda quotation: masked(quotation[0]), message)
     return _masked_prose(message)

@@ -131,6 +131,17 @@ def test_start_command_is_usable_on_the_screen_and_masked_elsewhere() -> None:
     assert f"`{world.roll.hosts[1].start_by_hand}`" in advice
 
 
+def test_secret_on_the_second_line_of_a_start_command_is_masked_in_the_recovery_steps() -> None:
+    """Broker 1 comes back empty, so the steps contain its start command."""
+    start_command = f"service kafka start\ncurl -u admin:{SECRET} http://127.0.0.1/"
+    world = WorldWithOutputs(replace(THREE_BROKERS, replication_factor=1))
+    world.high_watermark_of = lambda _server: 0 if world.stops else 1000
+    outputs = world.run_and_collect_outputs(NOTIFY_OPTION, f"--start-command={start_command}")
+
+    assert "curl -u ***" in "".join(json.loads(outputs["report.json"])["steps"])
+    assert [name for name, output in outputs.items() if SECRET in output] == ["screen"]
+
+
 def test_ordinary_names_and_settings_are_never_masked() -> None:
     """The names "prod-auth", "OAUTH" and "ssl.keystore.password" only resemble secrets.
 

@@ -24,6 +24,7 @@ from kafka_rolling_restart.output.tables import PlanRow
 from kafka_rolling_restart.output.writer import Writer
 from kafka_rolling_restart.text import (
     CUT,
+    command_on_one_line,
     describe,
     describe_all,
     has_secret,
@@ -285,3 +286,26 @@ def test_webhook_path_is_masked_but_kafkas_client_auth_is_not() -> None:
         masked("curl https://hooks.slack.com/services/T/B/X") == "curl https://hooks.slack.com/***"
     )
     assert masked("ssl.client.auth=required") == "ssl.client.auth=required"
+
+
+@pytest.mark.parametrize("mask", [masked, masked_message])
+@pytest.mark.parametrize(
+    "command",
+    [
+        "service kafka start\ncurl -u admin:hunter2 http://127.0.0.1/",
+        "service kafka start\r\nsshpass -p 'hunter2' true",
+        "curl\t-u\tadmin:hunter2",
+        "ctl --token \\\n  hunter2",
+    ],
+)
+def test_escaped_line_end_or_tab_does_not_hide_a_secret(command, mask) -> None:
+    text = mask(f"Start it: {command_on_one_line(command)}")
+
+    assert "hunter2" not in text
+    assert "***" in text
+    assert text.isprintable()
+
+
+def test_escaped_command_without_a_secret_is_unchanged() -> None:
+    command = command_on_one_line("echo 'a\\nb'\n\tservice kafka start")
+    assert masked(command) == command
