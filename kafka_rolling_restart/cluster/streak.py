@@ -33,27 +33,35 @@ class Patience:
     most_behind: int = 0  # the most under-replicated partitions in this wait
     fewest_behind: int = 0  # the fewest since the present backlog built up
     backlogs: int = 0  # how many backlogs have shrunk
-    has_shrunk: bool = False  # the present backlog has
+    has_shrunk: bool = False  # whether the present backlog has shrunk
     may_extend: bool = True
     was_cut_short: bool = False  # there was progress that did not extend the limit
 
-    def note(self, verdict: Verdict, unhealthy: float) -> None:
+    def extend_on_progress(self, verdict: Verdict, unhealthy: float) -> None:
+        """Extend the limit if this check shows progress. ``unhealthy`` is the total time (s) for
+        which the cluster has been unhealthy in this wait."""
         if verdict.is_catching_up:
             self._extend(unhealthy)
         if verdict.snapshot is None or verdict.snapshot.under_replicated is None:
             return
         behind = verdict.snapshot.under_replicated
-        is_new_backlog = behind > self.fewest_behind + BLIP and self.backlogs < BACKLOGS
-        if behind > self.most_behind or is_new_backlog:
+        if self._is_new_backlog(behind):  # from now on, progress is measured against this number
             self.most_behind = max(behind, self.most_behind)
             self.fewest_behind = behind
             self.has_shrunk = False
         elif behind < self.fewest_behind:
-            if not self.has_shrunk:
+            if not self.has_shrunk:  # each backlog is counted once
                 self.backlogs += 1
             self.fewest_behind = behind
             self.has_shrunk = True
             self._extend(unhealthy)
+
+    def _is_new_backlog(self, behind: int) -> bool:
+        """A new maximum of under-replicated partitions always begins a backlog. A smaller rise
+        does so only if it is more than a blip, and only `BACKLOGS` times."""
+        if behind > self.most_behind:
+            return True
+        return behind > self.fewest_behind + BLIP and self.backlogs < BACKLOGS
 
     def _extend(self, unhealthy: float) -> None:
         if self.may_extend:
@@ -106,7 +114,7 @@ def wait_until_healthy(
         since = now
         report(verdict, healthy)
         patience.may_extend = window is None or not window.is_over
-        patience.note(verdict, unhealthy)
+        patience.extend_on_progress(verdict, unhealthy)
         if unhealthy >= patience.limit:
             raise NeverHealthy(verdict.why, patience.was_cut_short)
 

@@ -1,6 +1,7 @@
 #!/bin/sh
 # The guard starts a node that a run has stopped, if that run goes silent. It has two phases, `follow_run` and
-# `bring_node_back`, which come after the helper functions.
+# `bring_node_back`, which come after the helper functions. tests/simulation/guard.py is a model of this script,
+# so change the two together.
 #
 # `guard.py` sends this script to the node's host, and first defines:
 #   $node          the node's name, for the log

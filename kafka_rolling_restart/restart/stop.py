@@ -155,7 +155,9 @@ class Stop:
     def _report_problem(self, problem: str, what_follows: str, code: str) -> StopResult:
         """Warn of what went wrong, with what the log says."""
         log = self._restart.failures.log_errors
-        if not self._restart.commands.is_final:  # no start follows that, and the caller reports it
+        # The warning is about the start that comes next. A final stop has no start after it, so
+        # `leave_stopped.py` reports its problem instead.
+        if not self._restart.commands.is_final:
             self._restart.events.warn(log.appended_to(f"{problem}; {what_follows}"), code=code)
         return StopResult(log.appended_to(f"{self._restart.broker} {problem}").rstrip("."), code)
 

@@ -230,19 +230,24 @@ def test_hook_that_installs_an_expired_certificate_aborts_the_roll_after_one_bro
     ]
 
 
-def test_start_is_not_retried_if_the_store_does_not_open(tls: TlsFleet, node: Node) -> None:
+def test_run_gives_up_after_two_starts_if_the_store_does_not_open(
+    tls: TlsFleet, node: Node
+) -> None:
     """Broker 2's key store has the wrong password, and the configuration check is off, so the start
-    fails. The error is permanent, so the tool gives up with broker-cannot-start."""
+    fails. A second start fails with the same error, which shows that the error is permanent."""
     tls.install_key_store(node, days=100, password="another password")
+    old_invocations = set(node.invocations())
 
     try:
         result = tls.fleet.roll("--broker-ids", "2", "--no-configuration-check")
+        starts = set(node.invocations()) - old_invocations
     finally:
         node.system.run(f"cp -p {DIRECTORY}/good.jks {DIRECTORY}/server.jks")
         tls.restart_by_hand(node)
 
     assert result.exit_code == ExitCode.BROKER_DOWN, result.output
     assert f"{DIRECTORY}/server.jks" in lines_with(result, "broker-cannot-start")[-1]
+    assert len(starts) == 2, result.output
 
 
 def test_expired_certificate_that_is_already_served_is_a_warning(

@@ -19,7 +19,7 @@ def wait_times_out(under_replicated_counts):
         if count:
             unhealthy_s += 30.0
         snapshot = Snapshot(at=0.0, under_replicated=count)
-        patience.note(Verdict(Health.UNHEALTHY, snapshot=snapshot), unhealthy_s)
+        patience.extend_on_progress(Verdict(Health.UNHEALTHY, snapshot=snapshot), unhealthy_s)
         if unhealthy_s >= patience.limit:
             return True
     return False
