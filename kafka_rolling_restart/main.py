@@ -11,7 +11,7 @@
    3. stop each broker, and wait until it has stopped;
    4. run the post-stop tasks; leave a broker stopped if they have made its start lose data;
    5. start each broker, and wait until it is back; check what has changed, and stop it again if
-      it loses data;
+      it loses data (what it does not report yet is requested again during the next step);
    6. once it is in sync, elect preferred leaders (--elect-preferred-leaders); wait until the
       cluster is healthy, and run the post-start tasks;
    7. pause (--pause), or prompt again (--canary).
@@ -46,12 +46,13 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal import keyboard
 from kafka_rolling_restart.output.writer import STDOUT, Sink, Writer
 from kafka_rolling_restart.registry.base import Registry, RunLock
-from kafka_rolling_restart.roll import clients, lockouts, marker, plan
+from kafka_rolling_restart.roll import clients, lockouts, marker, open_checks, plan
 from kafka_rolling_restart.roll.batch.batch import restart_batch
 from kafka_rolling_restart.roll.batch.tasks import run_post_start_tasks
 from kafka_rolling_restart.roll.certificates import require_valid_certificates
 from kafka_rolling_restart.roll.ending import report_how_to_finalise, run_and_conclude
 from kafka_rolling_restart.roll.lease import Lease
+from kafka_rolling_restart.roll.loss_messages import election_command
 from kafka_rolling_restart.roll.pauses import pause_or_ask
 from kafka_rolling_restart.roll.preflight import (
     check_dry_run,
@@ -207,8 +208,9 @@ def _warn_about_full_marker(roll: Roll, left_out: Sequence[Broker]) -> None:
 
 def _recorded_losses(setup: Setup, report: Report, clock: Clock) -> RecordedLosses:
     is_ignored = setup.settings.no_configuration_check
+    election = election_command(setup.registry, setup.settings.command_config)
     return RecordedLosses(
-        setup.registry, clock, report, setup.hosts.printable_commands_of, is_ignored
+        setup.registry, clock, report, setup.hosts.printable_commands_of, is_ignored, election
     )
 
 
@@ -250,6 +252,7 @@ def run_roll(roll: Roll, lock: RunLock) -> Outcome:
     # brokers that stopped later, or because of another broker's stop command
     if down := [node for node in roll.restarting if node not in roll.marker.nodes]:
         roll.marker.add(down)
+    outcome = open_checks.with_advice(roll, outcome)
     return lockouts.with_advice(roll, outcome)
 
 

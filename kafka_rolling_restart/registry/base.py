@@ -23,7 +23,7 @@ from kafka_rolling_restart.model.traffic import Leader, PartitionId
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.network import explain_invalid_host
 from kafka_rolling_restart.settings.access import in_brackets
-from kafka_rolling_restart.text import shorten
+from kafka_rolling_restart.text import quoted, shorten
 
 Address = tuple[str, int]
 
@@ -82,6 +82,7 @@ class Registry(Protocol):
 
     servers: tuple[Address, ...]  # the addresses that are contacted first
     where: str  # what it is and its address, for the plan
+    is_kraft: bool
     poll_interval_s: float  # between two checks of one broker
     longest_check_s: float  # how long one `observe` of all may take
 
@@ -220,3 +221,13 @@ def describe_holder(written: bytes, where: str) -> str:
         return text
     noun = "brokers" if "," in ids else "broker"
     return f"{text}, at {noun} {ids}"
+
+
+def tool_options(
+    server: Address, command_config: str | None, config_option: str = "--command-config"
+) -> str:
+    """Return the options with which Kafka's own tools connect to a broker."""
+    options = f"--bootstrap-server {quoted(joined(server))}"
+    if command_config:
+        options += f" {config_option} {quoted(command_config)}"
+    return options

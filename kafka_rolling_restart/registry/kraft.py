@@ -66,6 +66,7 @@ class Kraft(Brokers):
     may then have no topic at all.
     """
 
+    is_kraft = True
     poll_interval_s = 0.5  # each check makes three requests
 
     def __init__(

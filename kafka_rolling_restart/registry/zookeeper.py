@@ -62,6 +62,7 @@ NEEDS_KAFKA = (
 class ZooKeeper:
     """A cluster that is registered in ZooKeeper; ``kafka`` asks its brokers by Kafka's protocol."""
 
+    is_kraft = False
     poll_interval_s = 0.1  # one request over an open connection
 
     def __init__(self, connection: Connection, kafka: Brokers) -> None:
@@ -361,7 +362,11 @@ class ZooKeeper:
         return self._kafka.running_settings(node_id)
 
     def topic_settings(self, names: Sequence[str]) -> Mapping[str, Mapping[str, str]]:
-        return self._kafka.topic_settings(names)
+        settings = self._kafka.topic_settings(names)
+        # A newly elected controller sends the brokers first, and the topics later (Kafka 3.9.1).
+        if not settings and self._connection.children(TOPICS):
+            raise KafkaUnavailable("a broker listed no topics, although ZooKeeper has some")
+        return settings
 
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:
         return 0, {}

@@ -12,14 +12,13 @@ from kafka_rolling_restart.model.changes import Change, RunningSettings, Status,
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.changes import describe, group_changes, listed
 from kafka_rolling_restart.output.items import Brief
-from kafka_rolling_restart.registry.base import joined
+from kafka_rolling_restart.registry.base import tool_options
 from kafka_rolling_restart.roll.loss_messages import LOSES_DATA
 from kafka_rolling_restart.roll.lost_lines import describe_refusal
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_topic_settings
 from kafka_rolling_restart.rules.certificates import find_certificate_changes
 from kafka_rolling_restart.rules.changes import as_read_at_start, compare, with_outcome
-from kafka_rolling_restart.text import quoted
 
 CHANGES = "setting-changes"
 ERASES_LOG_DIR = ("reboot-loses-data", "stop-loses-data")  # the codes of those warnings
@@ -81,10 +80,7 @@ def _with_command(roll: Roll, node: Broker, change: Change) -> Change:
 def connection_options(roll: Roll) -> str:
     """Return the options with which Kafka's own tools reach the cluster."""
     broker = next(node for node in roll.brokers.values() if node.is_broker)
-    options = f"--bootstrap-server {quoted(joined((broker.host, broker.port)))}"
-    if roll.settings.command_config:
-        options += f" --command-config {quoted(roll.settings.command_config)}"
-    return options
+    return tool_options((broker.host, broker.port), roll.settings.command_config)
 
 
 def report_changes(roll: Roll) -> None:
@@ -145,7 +141,7 @@ def _report_not_compared(roll: Roll) -> None:
 def report_applied_changes(
     roll: Roll, node: Broker, before: RunningSettings, after: RunningSettings
 ) -> None:
-    """Report what the restart of a node has changed."""
+    """Report what the restart of a node has changed. Call this once, for its last process."""
     read = as_read_at_start(after, roll.planned_settings.get(node.id))
     before = replace(before, overridden_by=after.overridden_by)
     actual = [_with_command(roll, node, change) for change in compare(before, read)]
@@ -157,9 +153,8 @@ def report_applied_changes(
             change for change in actual if not change.is_risky and change.name not in known
         ]
     changes = with_outcome(expected, actual)
-    if tuple(changes) != record.changes:  # a broker may join more than once
-        roll.update_record(node, changes=tuple(changes))
-        _report_outcome(roll, node, changes)
+    roll.update_record(node, changes=tuple(changes))
+    _report_outcome(roll, node, changes)
 
 
 def _report_outcome(roll: Roll, node: Broker, changes: Sequence[Change]) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.changes import DataLoss
+from kafka_rolling_restart.registry.base import Registry, tool_options
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.hazards import LOG_DIRS, Signs
 
@@ -65,6 +66,15 @@ def way_past(loss: DataLoss) -> str:
     return text
 
 
+def election_command(registry: Registry, command_config: str | None) -> str:
+    """Return the command for a preferred leader election, or "" without KRaft. Only with KRaft can
+    a broker's partitions stay without a leader after its log directory was exchanged."""
+    if not registry.is_kraft:
+        return ""
+    options = tool_options(registry.servers[0], command_config, config_option="--admin.config")
+    return f"kafka-leader-election.sh {options} --election-type preferred --all-topic-partitions"
+
+
 def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
     """Return the error about brokers that this run has left stopped, or has failed to stop."""
     losses = {node: roll.data_losses[node] for node in nodes}
@@ -99,7 +109,8 @@ def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
         )
     sentences.append(way_past(losses[nodes[0]]))
     stops = [f"Stop {node} NOW: {roll.hosts[node.id].stop_by_hand}" for node in running]
-    steps = recovery_steps(stops, losses, lambda node: roll.hosts[node.id].start_by_hand)
+    election = election_command(roll.registry, roll.settings.command_config)
+    steps = recovery_steps(stops, losses, lambda node: roll.hosts[node.id].start_by_hand, election)
     node_ids = [node.id for node in nodes]
     return BrokerDown(". ".join(sentences), code=LOSES_DATA, node_ids=node_ids, steps=steps)
 
@@ -108,6 +119,7 @@ def recovery_steps(
     stops: Sequence[str],
     losses: Mapping[Broker, DataLoss],
     start_command: Callable[[Broker], str],
+    election: str,
     may_have_run: bool = False,
 ) -> list[str]:
     """Return the numbered steps, beginning with ``stops``. With ``may_have_run``, something may
@@ -129,6 +141,8 @@ def recovery_steps(
             moves.append(f"If {node} has never run without that line, skip the next two steps")
             moves += _moves(node, loss)
     starts = [f"Only then, start {node}: {start_command(node)}" for node in losses]
+    if election and any(loss.emptied_partition for loss in losses.values()):
+        starts.append(f"If partitions still have no leader once it has joined, run: {election}")
     steps = dict.fromkeys([*stops, *restores, *moves, *starts])
     return [f"{number}. {step}" for number, step in enumerate(steps, 1)]
 

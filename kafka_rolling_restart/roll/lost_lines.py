@@ -27,6 +27,7 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_running_settings, read_topic_settings
 from kafka_rolling_restart.rules.changes import as_read_at_start
 from kafka_rolling_restart.rules.hazards import (
+    describe_topics_at_risk,
     find_lost_lines,
     find_other_harms,
     find_signs,
@@ -43,6 +44,7 @@ def _find_loss(
     upcoming: NextSettings,
     planned: NextSettings | None,
     read_topics: ReadTopics,
+    is_before_stop: bool,
 ) -> DataLoss | None:
     sentences = []
     lines = []
@@ -56,19 +58,22 @@ def _find_loss(
             if isinstance(own_settings, Unreadable):
                 topics = f"every topic without its own {lost.topic_setting}"
                 harm += f" in {topics} (cannot list them: {own_settings.reason})"
-                all_topics.append(f"{topics}, except compacted ones such as __consumer_offsets")
+                all_topics.append(describe_topics_at_risk([lost]))
             elif at_risk := topics_at_risk(lost, own_settings, running, upcoming):
                 harm += f" in {loss_messages.name_topics(at_risk)}"
                 all_topics.append(loss_messages.name_topics(at_risk, most=len(at_risk)))
-            else:  # this verdict stays: a topic that is created later has no old records
-                roll.harmless_lines.add((lost.line, lost.intended))
+            else:
+                # The verdict stays, because a topic that is created later has no old records. But
+                # after a stop, the list may have come from a broker with incomplete metadata.
+                if is_before_stop:
+                    roll.harmless_lines.add((lost.line, lost.intended))
                 continue
         lines.append(lost)
         sentences.append(f"`{lost.line}` is gone from its properties file. With {harm}")
     if not lines:
         return None
     signs = find_signs(running, upcoming, planned)
-    is_replaced = signs.show_replacement(besides=[lost.name for lost in lines])
+    is_replaced = signs.is_file_replaced(ignored_names=[lost.name for lost in lines])
     if is_replaced:
         harms = find_other_harms(running, upcoming)
         sentences.append(loss_messages.describe_replacement(signs, harms))
@@ -93,7 +98,7 @@ def describe_refusal(
     planned: NextSettings | None = None,
 ) -> str:
     """Return why a running broker must not be restarted with these settings, or ""."""
-    loss = _find_loss(roll, running, upcoming, planned, read_topics)
+    loss = _find_loss(roll, running, upcoming, planned, read_topics, is_before_stop=True)
     return loss_messages.describe_refusal(loss) if loss else ""
 
 
@@ -135,7 +140,8 @@ def check_file(roll: Roll, node: Broker, running: RunningSettings) -> None:
     """Leave a broker stopped if the file on its host loses data."""
     configuration = roll.hosts[node.id].read_stopped_configuration()
     if configuration.settings is not None:
-        _leave_stopped_if_lost(roll, node, running, configuration.settings, has_run=False)
+        if loss := _find_loss_after_stop(roll, node, running, configuration.settings):
+            leave_stopped(roll, node, loss)
     elif node.id in roll.planned_settings and configuration.why_unchecked:
         text = (
             "its properties file could not be checked after its stop, so its settings are "
@@ -146,17 +152,19 @@ def check_file(roll: Roll, node: Broker, running: RunningSettings) -> None:
         )
 
 
-def check_started(roll: Roll, node: Broker, before: RunningSettings, now: RunningSettings) -> None:
-    """Stop a broker again if it has started with settings that lose data. It is then in
-    ``roll.data_losses``."""
+def find_loss_after_start(
+    roll: Roll, node: Broker, before: RunningSettings, now: RunningSettings
+) -> DataLoss | None:
+    """Return the loss if a broker has started with settings that lose data."""
     before = replace(before, overridden_by=now.overridden_by)
     read = as_read_at_start(now, roll.planned_settings.get(node.id))
-    _leave_stopped_if_lost(roll, node, before, read, has_run=True)
+    loss = _find_loss_after_stop(roll, node, before, read)
+    return replace(loss, has_run=True) if loss else None
 
 
-def _leave_stopped_if_lost(
-    roll: Roll, node: Broker, before: RunningSettings, settings: NextSettings, has_run: bool
-) -> None:
+def _find_loss_after_stop(
+    roll: Roll, node: Broker, before: RunningSettings, settings: NextSettings
+) -> DataLoss | None:
     planned = roll.planned_settings.get(node.id)
-    if loss := _find_loss(roll, before, settings, planned, partial(read_topic_settings, roll)):
-        leave_stopped(roll, node, replace(loss, has_run=has_run))
+    read_topics = partial(read_topic_settings, roll)
+    return _find_loss(roll, before, settings, planned, read_topics, is_before_stop=False)

@@ -10,7 +10,6 @@ from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.changes import DataLoss, OffsetsBeforeStop, RunningSettings
 from kafka_rolling_restart.model.traffic import PartitionId
-from kafka_rolling_restart.roll.leave_stopped import leave_stopped
 from kafka_rolling_restart.roll.loss_messages import LOSES_DATA, name_topics
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.hazards import running_log_dirs
@@ -49,49 +48,55 @@ def _request(
 
 class OffsetComparison:
     """Compares the offsets of one new process with those before the stop. That can take several
-    attempts, because a broker becomes the leader of its partitions only after it has joined."""
+    attempts, because a broker becomes the leader of its partitions only after it has joined. With
+    KRaft and a new log directory, that may not happen until the next preferred leader election."""
 
     def __init__(self, roll: Roll, node: Broker) -> None:
         self._roll = roll
         self._node = node
         self._before = roll.offsets_before_stop.get(node.id, OffsetsBeforeStop())
         self._error = self._before.error
-        # the partitions that have had records, and have not been compared yet
+        # the partitions that have had records, and are not yet known to have kept them
         self.pending = {partition for partition, offset in self._before.offsets.items() if offset}
 
-    def compare(self, settings: RunningSettings | None) -> None:
-        """Make one attempt, and stop the broker if it has lost its data. ``settings`` are those of
-        the new process, if they are known."""
+    @property
+    def is_incomplete(self) -> bool:
+        return bool(self.pending or self._before.error)
+
+    def compare(self, settings: RunningSettings | None) -> DataLoss | None:
+        """Make one attempt, and return the loss if the broker must be stopped. ``settings`` are
+        those of the new process, if they are known."""
         if not self.pending:
-            return
+            return None
         timeout = self._roll.watch.before_stop.request_timeout_s
         try:
             offsets = _request(self._roll, self._node, self.pending, timeout)
         except RegistryUnavailable as error:
             self._error = str(error)
-            return
+            return None
         before = self._before.offsets
         fallen = {
             partition
             for partition in self.pending.intersection(offsets)
             if has_fallen_back(before[partition], offsets[partition])
         }
-        if fallen and not self.forget_deleted_partitions():
+        if fallen and not self._forget_deleted_partitions():
             self._error = "some have FALLEN BACK, but their topics may have been created again"
-            return
+            return None
         lost = {partition: offsets[partition] for partition in fallen & self.pending}
-        self.pending.difference_update(offsets)
-        if lost:
-            self._handle_loss(lost, settings)
+        loss = self._judge_loss(lost, settings) if lost else None
+        if loss is None:
+            self.pending.difference_update(offsets)
+        return loss
 
-    def forget_deleted_partitions(self) -> bool:
+    def _forget_deleted_partitions(self) -> bool:
         """Stop waiting for the partitions that were deleted, created again or reassigned. Return
         whether the placement could be read."""
         try:
             placement = self._roll.registry.placement(stopping=())
         except RegistryUnavailable:
             return False
-        if placement is None:
+        if placement is None or not placement.topics:  # a new controller sends the topics last
             return False
         topic_ids = find_single_replicas(placement, [self._node.id])[self._node.id]
         self.pending = {
@@ -102,7 +107,9 @@ class OffsetComparison:
         return True
 
     def warn_if_incomplete(self) -> None:
-        if self.pending or self._before.error:
+        if self.pending:
+            self._forget_deleted_partitions()
+        if self.is_incomplete:
             text = (
                 "the offsets of the partitions that have no other replica could not be compared: "
                 f"{self._error or NO_OFFSETS}. The run continues, so check that it has their data"
@@ -110,9 +117,9 @@ class OffsetComparison:
             label = self._roll.label(self._node)
             self._roll.report.warn(text, label, code="configuration-unchecked", is_urgent=True)
 
-    def _handle_loss(
+    def _judge_loss(
         self, offsets: Mapping[PartitionId, int], settings: RunningSettings | None
-    ) -> None:
+    ) -> DataLoss | None:
         roll = self._roll
         node = self._node
         before = self._before.offsets
@@ -130,7 +137,6 @@ class OffsetComparison:
             )
             key = f"erased {node.id}"
             roll.warn_once(text, roll.label(node), code=LOSES_DATA, key=key, is_urgent=True)
-            return
+            return None
         log_dirs = running_log_dirs(settings) if settings else ()
-        loss = DataLoss(reason=reason, log_dirs=log_dirs, has_run=True, emptied_partition=directory)
-        leave_stopped(roll, node, loss)
+        return DataLoss(reason=reason, log_dirs=log_dirs, has_run=True, emptied_partition=directory)

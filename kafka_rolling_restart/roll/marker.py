@@ -18,11 +18,13 @@ from kafka_rolling_restart.model.broker import Broker, names, parse_node
 from kafka_rolling_restart.model.changes import DataLoss, LostLine
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.registry.base import Registry
+from kafka_rolling_restart.rules.hazards import describe_topics_at_risk
 
 LOG = logging.getLogger(__name__)
 MAX_MARKER_CHARS = 4000  # a KRaft cluster keeps 4,096
 MAX_LOCKOUT_NAMES = 5
 MAX_SHORT_LINE_CHARS = 60
+# Version 1.5.0 stored this in place of a long list, even if it had not printed the list.
 UNLISTED_TOPICS = "the topics that the earlier run listed in its output"
 
 
@@ -217,7 +219,7 @@ def _without_directories(loss: DataLoss) -> DataLoss:
 
 
 def _without_topics(loss: DataLoss) -> DataLoss:
-    return replace(loss, topics=UNLISTED_TOPICS if loss.topics else "")
+    return replace(loss, topics=describe_topics_at_risk(loss.lines) if loss.topics else "")
 
 
 def _minimal(loss: DataLoss) -> DataLoss:
@@ -255,11 +257,13 @@ def _loss_fields(loss: DataLoss) -> dict[str, object]:
 
 
 def _parse_loss(fields: Mapping[str, Any]) -> DataLoss:
+    lines = tuple(LostLine(*map(str, words[:3])) for words in fields.get("lines", ()))
+    topics = str(fields.get("topics", UNLISTED_TOPICS))
     return DataLoss(
-        lines=tuple(LostLine(*map(str, words[:3])) for words in fields.get("lines", ())),
+        lines=lines,
         is_replaced=bool(fields.get("replaced")),
         path=str(fields.get("path", "")),
-        topics=str(fields.get("topics", UNLISTED_TOPICS)),
+        topics=describe_topics_at_risk(lines) if topics == UNLISTED_TOPICS else topics,
         log_dirs=tuple(map(str, fields.get("log_dirs", ()))),
         has_run=bool(fields.get("has_run")),
         emptied_partition=str(fields.get("emptied", "")),

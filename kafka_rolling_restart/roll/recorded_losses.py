@@ -43,6 +43,7 @@ class RecordedLosses:
     report: Report
     commands_of: Callable[[Broker], tuple[str, str]]
     is_ignored: bool  # --no-configuration-check
+    election: str  # see `election_command`
 
     def check_before_plan(self, marker: RecoveryMarker) -> None:
         """Like `check`, but also report the records that do not refuse the run. This comes first,
@@ -126,7 +127,7 @@ class RecordedLosses:
             stops.append(f"Stop {node} {when}: {self.commands_of(node)[0]}")
             losses[node] = replace(loss, has_run=loss.has_run or finding.is_losing)
         steps = recovery_steps(
-            stops, losses, lambda node: self.commands_of(node)[1], may_have_run=True
+            stops, losses, lambda node: self.commands_of(node)[1], self.election, may_have_run=True
         )
         return Refused(". ".join(sentences), code=LOSES_DATA, steps=steps)
 

@@ -4,6 +4,9 @@ A broker can join long before it is "back": a task may start it, its start comma
 or its metrics may be missing. Kafka can make it a leader in that time. So a thread watches each
 broker from its stop until its batch ends, and judges every new process once, by its settings
 (`lost_lines.py`) and by its offsets (`lost_records.py`).
+
+A broker can also be back long before it responds to those requests. The check then stays in
+``roll.open_checks``, and `open_checks.py` continues it until the cluster is healthy.
 """
 
 from collections.abc import Hashable, Iterator
@@ -11,22 +14,25 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from kafka_rolling_restart.model.broker import Broker, Jvm
-from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
+from kafka_rolling_restart.model.changes import DataLoss, RunningSettings, Unreadable
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.roll.changes import CHANGES, report_applied_changes
-from kafka_rolling_restart.roll.leave_stopped import keep_stopped, stop_if_seen_running
+from kafka_rolling_restart.roll.leave_stopped import (
+    keep_stopped,
+    leave_stopped,
+    stop_if_seen_running,
+)
 from kafka_rolling_restart.roll.loss_messages import LOSES_DATA, data_loss_error
-from kafka_rolling_restart.roll.lost_lines import check_file, check_started
+from kafka_rolling_restart.roll.lost_lines import check_file, find_loss_after_start
 from kafka_rolling_restart.roll.lost_records import OffsetComparison
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.running_settings import read_running_settings
+from kafka_rolling_restart.roll.running_settings import ATTEMPTS, request_settings
 
 MEMBERSHIP_POLL_S = 3.0
 OFFSETS_POLL_S = 0.5
-# Partitions usually respond within 2 s after their broker is back. An empty broker with thousands
-# of them has to create them first.
-USUAL_OFFSETS_WAIT_S = 3.0
-MAX_OFFSETS_WAIT_S = 30.0
+# Partitions usually respond within 2 s after their broker is back. Waiting for that gives a verdict
+# even to a run that ends with this batch, as it does after Ctrl-C or a failed task.
+OFFSETS_WAIT_S = 3.0
 
 
 @dataclass
@@ -36,7 +42,9 @@ class _Process:
     first_seen_at: float
     registration: Hashable | None  # see `Membership.identity`
     offsets: OffsetComparison
-    settings: RunningSettings | Unreadable | None = None
+    settings: RunningSettings | None = None
+    settings_error: str = ""  # why the last request for them failed
+    are_settings_safe: bool = False
 
 
 class RejoinCheck:
@@ -52,6 +60,7 @@ class RejoinCheck:
         self._is_watching = False
         self._has_left = False  # the old process is no longer a member
         self._process: _Process | None = None
+        self._has_reported_changes = False
 
     @contextmanager
     def watching(self) -> Iterator[None]:
@@ -116,8 +125,8 @@ class RejoinCheck:
 
     @contextmanager
     def coming_back(self, jvm: Jvm) -> Iterator[None]:
-        """Let the block record that the broker is back in this process, and then complete the
-        verdict. Raises `BrokerDown` instead if the broker has already been stopped again."""
+        """Let the block record that the broker is back in this process, and then judge that
+        process. Raises `BrokerDown` instead if the broker has already been stopped again."""
         started_at = self._roll.clock.now() - jvm.uptime_ms / 1000
         with self._lock:
             self.raise_if_left_stopped()
@@ -125,7 +134,38 @@ class RejoinCheck:
             self._has_left = True
             if self._process is None or self._process.first_seen_at < started_at:
                 self._process = self._new_process(registration=None)
-            self._complete(self._process)
+            self._roll.open_checks[self._node] = self
+            self._judge(self._process)
+            self._wait_for_offsets(self._process)
+
+    # After the batch, see `OpenCheck`
+
+    def retry(self) -> DataLoss | None:
+        return self._find_loss(self._last_process(), attempts=1)
+
+    def warn_if_incomplete(self) -> None:
+        process = self._last_process()
+        process.offsets.warn_if_incomplete()
+        if self.are_settings_unverified:
+            text = (
+                f"its settings could not be read after the restart: {process.settings_error}. "
+                "The run continues, so check that its properties file is complete"
+            )
+            label = self._roll.label(self._node)
+            self._roll.report.warn(text, label, code=CHANGES, is_urgent=True)
+
+    @property
+    def is_data_unverified(self) -> bool:
+        return self._last_process().offsets.is_incomplete
+
+    @property
+    def are_settings_unverified(self) -> bool:
+        return self._old_settings is not None and not self._last_process().are_settings_safe
+
+    def _last_process(self) -> _Process:
+        if self._process is None:  # the broker left the cluster again before its batch ended
+            self._process = self._new_process(registration=None)
+        return self._process
 
     @property
     def _is_left_stopped(self) -> bool:
@@ -173,41 +213,39 @@ class RejoinCheck:
             if self._is_left_stopped and len(self._roll.progress.brokers) > 1:
                 stop_if_seen_running(self._roll, self._node)
 
-    def _judge(self, process: _Process) -> None:
+    def _judge(self, process: _Process, attempts: int = ATTEMPTS) -> None:
+        if loss := self._find_loss(process, attempts):
+            leave_stopped(self._roll, self._node, loss)
+
+    def _find_loss(self, process: _Process, attempts: int) -> DataLoss | None:
         """Request whatever has not been judged about this process yet."""
-        if self._old_settings and not isinstance(process.settings, RunningSettings):
-            process.settings = read_running_settings(self._roll, self._node)
-            if isinstance(process.settings, RunningSettings):
-                report_applied_changes(self._roll, self._node, self._old_settings, process.settings)
-                check_started(self._roll, self._node, self._old_settings, process.settings)
-        self._compare_offsets(process)
+        loss = self._compare_settings(process, attempts)
+        loss = loss or process.offsets.compare(process.settings)
+        is_back = self._node in self._roll.open_checks
+        if loss or is_back:  # otherwise, a task may still replace this process
+            self._report_changes(process)
+        return loss
 
-    def _compare_offsets(self, process: _Process) -> None:
-        if not self._is_left_stopped:
-            settings = process.settings
-            process.offsets.compare(settings if isinstance(settings, RunningSettings) else None)
+    def _compare_settings(self, process: _Process, attempts: int) -> DataLoss | None:
+        if self._old_settings is None or process.are_settings_safe:
+            return None
+        settings = request_settings(self._roll.registry, self._roll.clock, self._node, attempts)
+        if isinstance(settings, Unreadable):
+            process.settings_error = settings.reason
+            return None
+        process.settings = settings
+        loss = find_loss_after_start(self._roll, self._node, self._old_settings, settings)
+        process.are_settings_safe = loss is None
+        return loss
 
-    def _complete(self, process: _Process) -> None:
-        """Give the partitions time to respond, and warn about what could not be judged."""
-        self._judge(process)
-        self._wait_for_offsets(process, USUAL_OFFSETS_WAIT_S)
-        if process.offsets.pending and not self._is_left_stopped:
-            process.offsets.forget_deleted_partitions()
-            self._wait_for_offsets(process, MAX_OFFSETS_WAIT_S - USUAL_OFFSETS_WAIT_S)
-        if self._is_left_stopped:
-            return
-        process.offsets.warn_if_incomplete()
-        if isinstance(process.settings, Unreadable):
-            text = (
-                f"its settings could not be read after the restart: {process.settings.reason}. "
-                "The run continues, so check that its properties file is complete"
-            )
-            label = self._roll.label(self._node)
-            self._roll.report.warn(text, label, code=CHANGES, is_urgent=True)
+    def _report_changes(self, process: _Process) -> None:
+        if self._old_settings and process.settings and not self._has_reported_changes:
+            self._has_reported_changes = True
+            report_applied_changes(self._roll, self._node, self._old_settings, process.settings)
 
-    def _wait_for_offsets(self, process: _Process, limit_s: float) -> None:
+    def _wait_for_offsets(self, process: _Process) -> None:
         clock = self._roll.clock
-        until = clock.now() + limit_s
+        until = clock.now() + OFFSETS_WAIT_S
         while process.offsets.pending and not self._is_left_stopped and clock.now() < until:
             clock.sleep(OFFSETS_POLL_S)
-            self._compare_offsets(process)
+            self._judge(process, attempts=1)

@@ -19,7 +19,7 @@ The list of nodes, the order of the plan, and the sudo privileges are determined
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from threading import RLock
-from typing import Any
+from typing import Any, Protocol
 
 from kafka_rolling_restart import task
 from kafka_rolling_restart.clock import Clock
@@ -59,6 +59,21 @@ class WrongStop:
     lost: list[BrokerDown] = field(default_factory=list)
 
 
+class OpenCheck(Protocol):
+    """The check of a restarted broker's settings and data. `RejoinCheck` implements it."""
+
+    def retry(self) -> DataLoss | None:
+        """Request once more what is unknown. Return the loss if the broker must be stopped."""
+
+    def warn_if_incomplete(self) -> None: ...
+
+    @property
+    def is_data_unverified(self) -> bool: ...
+
+    @property
+    def are_settings_unverified(self) -> bool: ...
+
+
 @dataclass
 class Roll:
     """One run. How far it has come is one frozen value, ``progress``, replaced at each step."""
@@ -95,10 +110,12 @@ class Roll:
     # start before it was stopped.
     running_settings: dict[int, RunningSettings | Unreadable] = field(default_factory=dict)
     planned_settings: dict[int, NextSettings] = field(default_factory=dict)
-    # Lines that are gone, but put no topic at risk when they were first judged. Each is paired with
-    # the line that has the same effect as its absence.
+    # Lines that are gone, but put no topic at risk when they were judged before a stop. Each is
+    # paired with the line that has the same effect as its absence.
     harmless_lines: set[tuple[str, str]] = field(default_factory=set)
     offsets_before_stop: dict[int, OffsetsBeforeStop] = field(default_factory=dict)  # by node id
+    # of the brokers that are back, until the cluster is healthy again
+    open_checks: dict[Broker, OpenCheck] = field(default_factory=dict)
     # the ids of the nodes whose restart may erase a log directory, as the plan has warned
     erasable_nodes: set[int] = field(default_factory=set)
     # the brokers that lost a line or their data during their restart; nothing may start them

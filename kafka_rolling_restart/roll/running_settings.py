@@ -25,10 +25,10 @@ def read_running_settings(roll: Roll, node: Broker) -> RunningSettings | Unreada
 
 
 def request_settings(
-    registry: Registry, clock: Clock, broker: Broker
+    registry: Registry, clock: Clock, broker: Broker, attempts: int = ATTEMPTS
 ) -> RunningSettings | Unreadable:
     """Like `read_running_settings`, but also with --no-configuration-check."""
-    return _read(clock, partial(registry.running_settings, broker.id))
+    return _read(clock, partial(registry.running_settings, broker.id), attempts)
 
 
 def read_topic_settings(roll: Roll) -> Mapping[str, Mapping[str, str]] | Unreadable:
@@ -37,13 +37,13 @@ def read_topic_settings(roll: Roll) -> Mapping[str, Mapping[str, str]] | Unreada
     return _read(roll.clock, partial(roll.registry.topic_settings, names))
 
 
-def _read(clock: Clock, request: Callable[[], V]) -> V | Unreadable:
-    attempts = 0
+def _read(clock: Clock, request: Callable[[], V], attempts: int = ATTEMPTS) -> V | Unreadable:
+    failures = 0
     while True:
         try:
             return request()
         except RegistryUnavailable as error:
-            attempts += 1
-            if error.is_permanent or attempts == ATTEMPTS:
+            failures += 1
+            if error.is_permanent or failures == attempts:
                 return Unreadable(str(error), error.is_permanent)
         clock.sleep(RETRY_S)

@@ -12,6 +12,7 @@ from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryDenied
 from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Health, Verdict, some
+from kafka_rolling_restart.roll import open_checks
 from kafka_rolling_restart.roll.clients import STALLED, ClientChecks
 from kafka_rolling_restart.roll.leaders import (
     WITHOUT_ELECTIONS,
@@ -79,6 +80,8 @@ def wait_for_health(
 
     def check_with_clients() -> Verdict:
         verdict = check(roll, postponed)
+        # This comes second, so that it includes every partition that the check found online.
+        open_checks.retry(roll)
         if clients is None:
             return verdict
         return clients.judge(verdict, completes_streak=roll.progress.healthy + 1 >= count)
@@ -124,6 +127,7 @@ def wait_for_health(
         had_blips = roll.blips.count - earlier_blips >= FREQUENT
         on_lag = _advice_on_lag(roll, catch_up, error.was_cut_short)
         raise _never_healthy(roll, text, verdicts, had_blips, on_lag) from error
+    open_checks.close(roll)
     roll.watch.record_healthy_streak(healthy_at)
     if clients:
         clients.end_streak()

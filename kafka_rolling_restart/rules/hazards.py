@@ -155,9 +155,10 @@ class Signs:
     has_sample_log_dirs: bool
     """Whether log.dirs is that of Kafka's sample again, and another value has changed too."""
 
-    def show_replacement(self, besides: Collection[str] = ()) -> bool:
-        """Return whether there is any sign other than that the lines ``besides`` are gone."""
-        return bool(self.gone.difference(besides) or self.node_id or self.has_sample_log_dirs)
+    def is_file_replaced(self, ignored_names: Collection[str] = ()) -> bool:
+        """Return whether there is any sign. A missing line in ``ignored_names`` is not one."""
+        missing_lines = self.gone.difference(ignored_names)
+        return bool(missing_lines or self.node_id or self.has_sample_log_dirs)
 
 
 def find_signs(
@@ -207,7 +208,7 @@ def find_lost_lines(
     def is_edited(name: str) -> bool:
         if name not in upcoming.values or new(name) == old(name):
             return False
-        if name in accepted or not signs.show_replacement():
+        if name in accepted or not signs.is_file_replaced():
             return True
         if name in LOG_DIRS:  # packages have samples of their own
             return not (signs.node_id or SAMPLE_LOG_DIR.fullmatch(new(name)))
@@ -294,3 +295,17 @@ def topics_at_risk(
         if lost.topic_setting not in settings
         and "delete" in _items(settings.get("cleanup.policy", default_policy))
     )
+
+
+def describe_topics_at_risk(lines: Collection[LostLine]) -> str:
+    """Return the rule of `topics_at_risk` as a phrase, for when the topics cannot be listed."""
+    names = {lost.name for lost in lines}
+    phrases = []
+    if CLEANUP_POLICY in names:
+        phrases.append("every topic without its own cleanup.policy")
+    if not names.isdisjoint(RETENTION_MS):
+        phrases.append(
+            "every topic without its own retention.ms, except those with cleanup.policy=compact "
+            "(such as __consumer_offsets)"
+        )
+    return " and ".join(phrases) or "every topic that does not override the lost setting"

@@ -15,6 +15,7 @@ HERE = Path(__file__).parent
 POMS = {
     "2.8": (HERE / "pom-old.xml", "-Dkafka=2.8.2"),
     "3.3": (HERE / "pom-old.xml", "-Dkafka=3.3.2"),
+    "3.8": (HERE / "pom-old.xml", "-Dkafka=3.8.1"),
     "3.9": (HERE / "pom.xml",),
     "4.1": (HERE / "pom-4.xml", "-Dkafka=4.1.1"),
     "4.4": (HERE / "pom-4.xml", "-Dkafka=4.4.0"),

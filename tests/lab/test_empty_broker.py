@@ -21,6 +21,7 @@ ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-co
 LOSES_DATA = "restart-loses-data"
 UNREPLICATED_TOPIC = "single"
 RECORDS = 3000
+PREFERRED_ELECTION = 0
 LABS = {"zookeeper": Lab, "kraft": lambda: KraftLab(version="4.1", controllers=1)}
 
 
@@ -74,6 +75,16 @@ def follow_recovery_steps(lab, result):
         re.search(r"start broker \d .*?\): (ssh .*)", steps)[1], lab.env
     )
     assert start_result.exit_code == 0, start_result.output
+    if "kafka-leader-election.sh" in steps:
+        wait_for("every partition has a leader", lambda: elect_leaders(lab), timeout=90)
+
+
+def elect_leaders(lab):
+    """Request a preferred leader election, and return whether the cluster is then healthy."""
+    with lab.admin() as admin:
+        admin.elect_leaders(PREFERRED_ELECTION, {UNREPLICATED_TOPIC: [0, 1, 2]}, raise_errors=False)
+    time.sleep(1)
+    return lab.is_healthy()
 
 
 def test_swapped_log_directory_aborts_the_roll_and_recovery_restores_every_record(cluster):
@@ -103,6 +114,56 @@ def test_swapped_log_directory_aborts_the_roll_and_recovery_restores_every_recor
     dry_run = cluster.run(*ARGUMENTS, "--dry-run")
     assert dry_run.exit_code == 0, dry_run.output
     assert "come back without its data" in dry_run.stderr, dry_run.output
+
+
+@pytest.fixture
+def cluster_with_late_leaders(lab_cache):
+    """Kafka 3.8 unfences a broker before it knows the ID of its new log directory. The broker then
+    leads nothing until a preferred leader election, and the periodic one is switched off."""
+    lab = lab_cache.hold(object(), lambda: KraftLab(version="3.8", controllers=1))
+    (controller,) = lab.controllers
+    with (controller.directory / "server.properties").open("a") as file:
+        file.write("auto.leader.rebalance.enable=false\n")
+    controller.restart()
+    lab.wait_healthy()
+    create_single_replica_topic(lab)
+    write_records(lab, UNREPLICATED_TOPIC)
+    return lab
+
+
+def test_empty_broker_that_is_elected_late_is_stopped(cluster_with_late_leaders):
+    """Broker 1 comes back empty. The test elects it a minute after its start, in place of Kafka's
+    periodic election. The tool must stop it then, and leave broker 2 alone."""
+    lab = cluster_with_late_leaders
+    host = lab.hosts[0]
+    options = ("--broker-ids", "1,2", "--unhealthy-time-limit", "120")
+    run = lab.launch(*ARGUMENTS, *options, "--while-stopped", swap_command(lab))
+    wait_for("broker 1 is started", lambda: host.call_times("service kafka start"), timeout=90)
+    time.sleep(60)
+    assert host.is_up(), "Kafka has elected the broker at once, so this test proves nothing"
+
+    elect_leaders(lab)
+    result = run.finish(timeout=400)
+
+    print(result.output)
+    assert result.exit_code == ExitCode.BROKER_DOWN
+    assert result.code == LOSES_DATA
+    assert not host.is_up()
+    assert not lab.hosts[1].call_times("service kafka stop")
+    follow_recovery_steps(lab, result)
+    assert count_records(lab, UNREPLICATED_TOPIC) == RECORDS
+
+
+def test_empty_broker_that_is_never_elected_is_reported_as_unverified(cluster_with_late_leaders):
+    lab = cluster_with_late_leaders
+    options = ("--unhealthy-time-limit", "45", "--elect-preferred-leaders")
+
+    result = lab.run(*ARGUMENTS, *options, "--while-stopped", swap_command(lab), timeout=400)
+
+    print(result.output)
+    assert result.code == "cluster-not-healthy"
+    assert "is UNVERIFIED" in ending_of(result.stderr.splitlines()).message
+    assert not lab.is_healthy()  # the tool has not elected it
 
 
 def test_swapped_directories_are_accepted_if_every_partition_has_other_replicas(cluster):

@@ -15,6 +15,7 @@ from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from tests.support.readers.last_lines import ending_of
 
 from .base import PARTITIONS, TOPIC
+from .broker import ACTIVE_CONTROLLERS
 from .cache import on_labs
 from .command import ExitCode, run_printed_command
 from .containers import ContainerLab, why_no_containers
@@ -206,6 +207,49 @@ def test_zookeeper_broker_with_jmxproxy_is_stopped_if_it_loses_its_retention(
     )
 
     assert_nothing_is_lost(lab, result, tmp_path)
+
+
+def allow_long_pauses(lab):
+    """Give the brokers a ZooKeeper session of 40 s, from their next start."""
+    (server,) = lab.ensemble
+    server.stop()
+    server.config.write_text(f"{server.config.read_text()}maxSessionTimeout=40000\n")
+    server.start()
+    for host in lab.hosts:
+        text = properties(host).read_text()
+        properties(host).write_text(
+            text.replace("session.timeout.ms=6000", "session.timeout.ms=40000")
+        )
+    lab.wait_healthy()
+
+
+def test_broker_without_its_retention_is_stopped_although_it_has_no_metadata_yet(
+    lab, lab_cache, tmp_path
+):
+    """Broker 1 starts without its retention setting. The controller is frozen until 10 s after the
+    broker has registered, so the broker lists no topics. The tool must not conclude that no topic
+    is at risk."""
+    lab_cache.discard_after_test()
+    allow_long_pauses(lab)
+    write_old_records(lab)
+    host = lab.hosts[0]
+    host.service.hold = START
+    run = lab.launch(*ARGUMENTS, "--broker-ids", "1")
+    wait_for("broker 1 has stopped", lambda: host.call_times(START), timeout=90)
+    properties(host).write_text(properties(host).read_text().replace(RETENTION, ""))
+
+    def active_controllers():
+        return [other for other in lab.hosts[1:] if other.metric(ACTIVE_CONTROLLERS)]
+
+    wait_for("another broker is the controller", active_controllers, timeout=30)
+    (controller,) = active_controllers()
+    controller.freeze()
+    host.service.hold = None
+    wait_for("broker 1 has registered", lambda: 1 in lab.registered(), timeout=60)
+    time.sleep(10)
+    controller.thaw()
+
+    assert_nothing_is_lost(lab, run.finish(timeout=200), tmp_path)
 
 
 def test_broker_in_a_container_is_stopped_if_it_loses_its_retention(lab_cache, tmp_path):

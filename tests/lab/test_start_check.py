@@ -663,7 +663,7 @@ def test_only_directories_that_kafka_rejects_are_reported(node, version):
     data = node.directory / "data"
     rejected = [".snapshot", "lost+found", "orders-0.bak"]
     accepted = ["orders-0", "a.b-c-12", "__cluster_metadata-0", "remote-log-index-cache"]
-    suffixes = ["delete", "future", "stray"] if version >= "3.9" else ["delete", "future"]
+    suffixes = ["delete", "future", "stray"] if version >= "3.8" else ["delete", "future"]
     accepted += [f"orders-0.{'0a' * 16}-{suffix}" for suffix in suffixes]
     for name in rejected + accepted:
         (data / name).mkdir()

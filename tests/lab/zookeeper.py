@@ -32,7 +32,7 @@ class ZooKeeperServer(Daemon):
     ) -> None:
         self.address = address
         directory.mkdir(parents=True)
-        config = directory / "zoo.cfg"
+        config = self.config = directory / "zoo.cfg"
         config.write_text(_settings(address, directory, ensemble, authority))
         (directory / "myid").write_text(str(ensemble.index(address) + 1))
         users = directory / "jaas.conf"

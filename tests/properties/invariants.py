@@ -987,7 +987,8 @@ def keeps_min_isr(run: SimulatedRun) -> None:
         if not stop.server.is_broker:
             continue
         pinged_at = stop.last_ping[0] - INSTANT_S
-        assert stop.at - pinged_at <= MAX_PING_AGE_S + allowance_s
+        if schedule.replication_factor != 1:  # otherwise, there are no other replicas to ping
+            assert stop.at - pinged_at <= MAX_PING_AGE_S + allowance_s
         assert stop.at - stop.placement_read_at <= MAX_PLACEMENT_AGE_S + allowance_s
 
         since = min(pinged_at, stop.placement_read_at - FETCH_S) - max_hidden_lag_s(schedule)

@@ -23,6 +23,7 @@ from kafka_rolling_restart.registry.kafka.client import (
     Minimums,
     Nodes,
     Reassignment,
+    require_brokers,
 )
 from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.access import KafkaAccess
@@ -289,6 +290,9 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
         with self.open(address, timeout, trips=3 if with_placement else 2) as node:
             if self._world.metadata_unreadable_until > self._clock.now():
                 return Metadata(unknown="all topics: Kafka error -1")
+            if node.awaits_metadata:
+                require_brokers(address, listed=())
+                return Metadata()  # what the tool would read, if it accepted that response
             snapshot = self._snapshot_of(node)
             background = self._background_partitions(node)
             described = [partition.as_partition(snapshot.in_sync) for partition in background]

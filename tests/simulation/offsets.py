@@ -48,6 +48,8 @@ class SimulatedOffsets(BrokerOffsets):
         self, broker_id: int, partitions: Collection[PartitionId], timeout: float
     ) -> dict[PartitionId, int]:
         with self._client.open(self._address_of(broker_id), timeout) as server:
+            if server.awaits_metadata or server.awaits_leadership:
+                return {}
             # No simulated client writes to the topic named "topic", so the world supplies its
             # offset.
             if all(partition.topic == "topic" for partition in partitions):

@@ -99,6 +99,10 @@ class BrokerBehaviour(CompactRepr):
     registers_after_s: float = 2.0
     running_after_s: float = 0.2
     catch_up_s: float = 3.0
+    # ZooKeeper only: for this long after it registers, its metadata lists no brokers and no topics.
+    metadata_delay_s: float = 0.0
+    # For this long after it registers, the partitions that have no other replica stay offline.
+    leadership_delay_s: float = 0.0
     # The nth value is how long the nth new JVM runs before it crashes. Once the values are used up,
     # new JVMs keep running.
     crashes_after_s: tuple[float, ...] = ()

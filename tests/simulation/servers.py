@@ -106,6 +106,23 @@ class Server(StrictAttributes):
         )
 
     @property
+    def awaits_metadata(self) -> bool:
+        return not self._world.is_kraft and self._is_new_member(self.behaviour.metadata_delay_s)
+
+    @property
+    def awaits_leadership(self) -> bool:
+        """Whether it has registered, but its partitions without another replica are offline."""
+        has_single_replicas = self.is_broker and self._world.schedule.replication_factor == 1
+        return has_single_replicas and self._is_new_member(self.behaviour.leadership_delay_s)
+
+    def _is_new_member(self, seconds: float) -> bool:
+        """Return whether a restarted JVM first registered less than ``seconds`` ago."""
+        registered_at = self.jvm.registered_at
+        if len(self.jvms) == 1 or registered_at is None:
+            return False
+        return self._clock.time < registered_at + seconds
+
+    @property
     def metadata_current_until(self) -> float:
         """The time up to which this broker has received all metadata changes."""
         return self._clock.time
@@ -313,6 +330,8 @@ class Server(StrictAttributes):
         self._world.elect_soon()
 
     def _catch_up(self, jvm: SimulatedJvm) -> None:
-        if self._registered_jvm is jvm and self.czxid is not None:
+        if self.awaits_metadata or self.awaits_leadership:
+            self._schedule_step(jvm, 0.5, lambda: self._catch_up(jvm))
+        elif self._registered_jvm is jvm and self.czxid is not None:
             self.caught_up = True
             self.in_sync = True

@@ -75,6 +75,8 @@ TIMINGS: dict[str, Any] = {
     "registers_after_s": one_of(2.0, 0.2, 20.0),
     "running_after_s": one_of(0.2, 5.0),
     "catch_up_s": one_of(3.0, 0.0, 12.0, 40.0),
+    "metadata_delay_s": one_of(0.0, 1.0, 10.0),
+    "leadership_delay_s": one_of(0.0, 5.0, 45.0, 280.0),
 }
 HEALTHY_BROKERS = st.just(BrokerBehaviour())
 SLOW_BROKERS = st.builds(
@@ -371,7 +373,7 @@ KRAFT_SCHEDULES = st.builds(
     post_start=TASKS,
     max_unavailable=one_of(1, 1, 2, 3),
     operator=OPERATORS,
-    replication_factor=one_of(0, 2, 3),
+    replication_factor=one_of(0, 1, 2, 3),
 ).map(_make_consistent)
 
 

@@ -258,6 +258,8 @@ class KafkaClient:
                 request = MetadataRequest(topics=[], allow_auto_topic_creation=False)
                 answer = session.ask(request, lowest=2)
                 session.expect(answer.error_code)
+                if session.highest(DescribeQuorumRequest) < 0:  # in KRaft, all may be fenced
+                    require_brokers(address, answer.brokers)
                 nodes = {node.node_id: node for node in answer.brokers}
             brokers = {
                 node_id: Broker(node_id, broker.host, shorten(broker.rack or "", 40), broker.port)
@@ -281,6 +283,7 @@ class KafkaClient:
             self._sees_all_topics = True
             request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
             answer = session.ask(request, lowest=1)
+            require_brokers(address, answer.brokers)
             under_replicated, offline, led_by_others = [], [], []
             coordinators = set()
             for topic in answer.topics:
@@ -324,6 +327,7 @@ class KafkaClient:
                 topics=named if may_name else None, allow_auto_topic_creation=False
             )
             answer = session.ask(request, lowest=4 if may_name else 1)
+            require_brokers(address, answer.brokers)
             answer.topics = [topic for topic in answer.topics if topic.name in names]
             if unknown := _what_is_unknown(answer):
                 raise SessionError(unknown)
@@ -544,7 +548,9 @@ class KafkaClient:
         Kafka 3.9.1), while an election changes the name once. A single broker does not show it."""
         with self.open(address, timeout) as session:
             request = MetadataRequest(topics=[], allow_auto_topic_creation=False)
-            controllers = [session.ask(request, lowest=2).controller_id for _ in range(32)]
+            answers = [session.ask(request, lowest=2) for _ in range(32)]
+            require_brokers(address, answers[0].brokers)
+            controllers = [answer.controller_id for answer in answers]
             changes = sum(1 for first, second in pairwise(controllers) if first != second)
             # with two brokers named at random, there are fewer than 3 once in four million times
             return changes >= 3
@@ -564,6 +570,13 @@ class KafkaClient:
             request = ListGroupsRequest(states_filter=["Dead"])
             answer = session.ask(request, highest=4)
             return bool(session.expect(answer.error_code, "COORDINATOR_LOAD_IN_PROGRESS"))
+
+
+def require_brokers(address: Address, listed: Collection[object]) -> None:
+    """Raise `KafkaUnavailable` if a Metadata response lists no brokers. With ZooKeeper, a broker
+    lists neither brokers nor topics until it has received the controller's first UpdateMetadata."""
+    if not listed:
+        raise KafkaUnavailable(f"Kafka at {joined(address)} lists no brokers in its metadata")
 
 
 def _by_topic(partitions: Sequence[Partition]) -> dict[str, list[int]]:

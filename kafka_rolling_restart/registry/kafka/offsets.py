@@ -12,7 +12,7 @@ from kafka_rolling_restart.model.traffic import Leader, PartitionId
 from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.group_lock import GROUP as LOCK_GROUP
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
-from kafka_rolling_restart.registry.kafka.client import LATEST, KafkaUnavailable
+from kafka_rolling_restart.registry.kafka.client import LATEST, KafkaUnavailable, require_brokers
 from kafka_rolling_restart.registry.kafka.session import error_name
 
 CONSUMER_REPLICA_ID = -1  # only the leader responds to it, with the high watermark
@@ -54,6 +54,7 @@ class BrokerOffsets:
                 named = [MetadataRequest.MetadataRequestTopic(name=name) for name in sorted(topics)]
             request = MetadataRequest(topics=named, allow_auto_topic_creation=False)
             response = session.ask(request, lowest=1)
+            require_brokers(address, response.brokers)
             leaders = {}
             for topic in response.topics:
                 if not topic.partitions or (topics is not None and topic.name not in topics):

@@ -139,7 +139,7 @@ class FakeState(StrictAttributes):
     """
 
     cluster_id: str = "fake-cluster"
-    brokers: tuple[Broker, ...] = ()
+    brokers: tuple[Broker, ...] = (Broker(1, "127.0.0.1", port=1),)
     fenced: frozenset[int] = frozenset()
     topics: dict[str, tuple[FakePartition, ...]] = field(default_factory=dict)
     topic_errors: dict[str, str] = field(default_factory=dict)

@@ -13,6 +13,7 @@ FILE_WITHOUT_RETENTION = {
 }
 UPGRADE = TaskBehaviour(duration_s=5, on_host=True)
 LOSES_DATA = "restart-loses-data"
+OLD_OFFSET = 1000
 
 
 class FileWorld(World):
@@ -27,7 +28,9 @@ class FileWorld(World):
         self.can_read_file = True
         self._running = running
         schedule = {"brokers": (BrokerBehaviour(),) * 3, "registry": KRAFT, **schedule}
-        super().__init__(Schedule(elects_leaders=True, **schedule))
+        super().__init__(Schedule(**{"elects_leaders": True, **schedule}))
+        if not self.is_kraft:
+            self.registry.lock_problem = lambda: None  # the simulated ZooKeeper has no ACLs
         self.elections = []
         self.registry.elect_preferred = self._record_election
 
@@ -73,4 +76,17 @@ def world_with_replaced_file(new_file, **schedule):
     """Return a cluster in which --while-stopped replaces the properties file."""
     world = FileWorld(OPERATOR_FILE, OPERATOR_FILE, **{"post_stop": UPGRADE, **schedule})
     world.file_after_stop = new_file
+    return world
+
+
+def was_restarted(server):
+    return len(server.jvms) > 1
+
+
+def single_replica_cluster(offset_after_restart, file=OPERATOR_FILE, **schedule):
+    """Return three brokers, each of which has the only replica of one partition."""
+    world = FileWorld(running=file, in_file=file, replication_factor=1, **schedule)
+    world.high_watermark_of = lambda server: (
+        offset_after_restart if was_restarted(server) else OLD_OFFSET
+    )
     return world

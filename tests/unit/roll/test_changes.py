@@ -8,7 +8,7 @@ import pytest
 from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryDenied
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.output.report_file import document
-from tests.simulation.schedule import TaskBehaviour
+from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, TaskBehaviour
 from tests.support.readers.json_report import parse_report
 from tests.support.samples.properties_files import KAFKA_SAMPLE_FILE, OPERATOR_FILE
 from tests.support.samples.run import RUN
@@ -416,3 +416,52 @@ def test_lowering_retention_to_the_default_and_removing_an_obsolete_line_is_acce
     )
     world.can_read_file = can_read_file
     assert world.run().exit_code == 0
+
+
+def test_line_that_seemed_harmless_after_a_stop_is_judged_again_for_the_next_broker():
+    """Each start drops the retention line. The first list of topics is wrongly empty."""
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None)
+    world.registry.topic_settings = lambda _names: {"orders": {}} if len(world.stops) > 1 else {}
+
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
+    assert world.stopped_ids == [1, 2, 2]
+
+
+def test_lost_retention_line_is_harmless_in_a_cluster_without_topics():
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
+    world.registry.topic_settings = lambda _names: {}
+    assert world.run().exit_code == 0
+
+
+def test_last_process_decides_whether_a_change_was_applied():
+    """During a task, the broker is started with its old settings, and then with the planned
+    ones."""
+    old = {"num.io.threads": "3"}
+    new = {"num.io.threads": "6"}
+    long_task = TaskBehaviour(duration_s=300, on_host=True)
+    world = FileWorld(running=old, in_file=new, post_stop=long_task, plan_size=1)
+    world.settings_of = lambda server: new if len(server.jvms) == 3 else old
+    world.clock.call_later(60, world.servers[0].launch)
+    world.clock.call_later(120, world.servers[0].restart_externally)
+
+    assert world.run().exit_code == 0
+
+    (change,) = world.roll.progress.records[0].changes
+    assert change.status.value == "applied"
+    assert "not applied" not in world.output
+
+
+def test_old_process_is_not_judged_while_it_is_still_a_member():
+    """The stop takes effect after 20 s. Only the preflight requests the settings of JVM 1."""
+    slow_stop = BrokerBehaviour(stop=CommandBehaviour(effect_after_s=20, exits_after_s=25))
+    world = world_with_replaced_file(OPERATOR_FILE, brokers=(slow_stop,) * 3, plan_size=1)
+    jvm_numbers = []
+
+    def record_request(server):
+        jvm_numbers.append(len(server.jvms))
+        return OPERATOR_FILE
+
+    world.settings_of = record_request
+
+    assert world.run().exit_code == 0
+    assert jvm_numbers == [1, 2]

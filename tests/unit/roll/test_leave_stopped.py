@@ -539,7 +539,6 @@ def test_broker_is_stopped_although_its_metrics_do_not_come_back():
         faults=(proxy_fails,),
         unhealthy_time_limit_s=600,
     )
-    world.registry.lock_problem = lambda: None  # the simulated ZooKeeper has no ACLs to check
 
     run_until_left_stopped(world, expected_stops=2)
 
@@ -721,14 +720,21 @@ def test_secret_in_a_step_is_masked_in_the_report():
 
 
 @pytest.mark.parametrize("exits_after_s", [21, 50])
-def test_broker_that_our_slow_start_command_starts_again_is_stopped_again(exits_after_s):
+@pytest.mark.parametrize("connection_breaks", [False, True], ids=["result", "lost result"])
+def test_broker_that_our_slow_start_command_starts_again_is_stopped_again(
+    exits_after_s, connection_breaks
+):
     """The upgrade removes the retention line from a file that the run cannot read.
 
     The first stop is the planned one. The package then starts the broker, which causes the second
     stop. The run's own start command takes effect after 20 s, which causes the third stop.
     """
     slow_start = BrokerBehaviour(
-        start_attempts=(CommandBehaviour(effect_after_s=20, exits_after_s=exits_after_s),)
+        start_attempts=(
+            CommandBehaviour(
+                effect_after_s=20, exits_after_s=exits_after_s, connection_breaks=connection_breaks
+            ),
+        )
     )
     world = with_package_autostart(
         world_with_replaced_file(FILE_WITHOUT_RETENTION, brokers=(slow_start,) * 3)

@@ -5,30 +5,24 @@ from dataclasses import replace
 import pytest
 
 from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryUnavailable
+from kafka_rolling_restart.model.traffic import PartitionId
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll import marker
+from kafka_rolling_restart.roll.lost_records import read_offsets_before_stop
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule, TaskBehaviour
 from tests.support.samples.properties_files import OPERATOR_FILE
-from tests.support.worlds.file_world import LOSES_DATA, FileWorld
+from tests.support.worlds.file_world import (
+    LOSES_DATA,
+    OLD_OFFSET,
+    FileWorld,
+    single_replica_cluster,
+    was_restarted,
+)
 from tests.support.worlds.schedules import HEALTHY_BROKER
 from tests.support.worlds.single_restart import raising
 
-OLD_OFFSET = 1000
 SHORT_RUN = ("--check-count=2", "--check-interval=6", "--unhealthy-time-limit=60")
-
-
-def was_restarted(server):
-    return len(server.jvms) > 1
-
-
-def single_replica_cluster(offset_after_restart, file=OPERATOR_FILE, **schedule):
-    """Return three brokers, each of which has the only replica of one partition."""
-    world = FileWorld(running=file, in_file=file, replication_factor=1, **schedule)
-    world.high_watermark_of = lambda server: (
-        offset_after_restart if was_restarted(server) else OLD_OFFSET
-    )
-    return world
 
 
 def assert_first_broker_is_left_stopped(world):
@@ -58,11 +52,12 @@ def test_broker_whose_offsets_fell_back_is_left_stopped(offset):
     assert f"topic-0 fell back from offset 1000 to {offset}" in ending.message
     assert "--no-configuration-check" in ending.message
 
-    find_step, set_aside_step, consumer_step, start_step = ending.steps
+    find_step, set_aside_step, consumer_step, start_step, election_step = ending.steps
     assert "contains topic-0" in find_step
     assert "Set aside /data/1 on n1" in set_aside_step
     assert "reset their offsets" in consumer_step
     assert "start broker 1" in start_step
+    assert "kafka-leader-election.sh --bootstrap-server n1:9001 " in election_step
     # No line of the properties file was lost, so the advice must not mention one.
     assert "line" not in ending.message + "".join(ending.steps)
 
@@ -96,14 +91,14 @@ def test_broker_that_kept_its_data_or_lost_only_its_last_records_continues(offse
     assert output == ""
 
 
-@pytest.mark.parametrize("delay_s", [2, 20])
+@pytest.mark.parametrize("delay_s", [2, 20, 50])
 def test_partition_that_responds_late_is_still_compared(delay_s):
-    """Broker 1 comes back without its data, and leads its partition only after ``delay_s``.
+    """Broker 1 comes back without its data, and reports no offset (None) for ``delay_s``.
 
-    Until then, the broker reports no offset (None). The run waits for the offset, and detects the
-    loss.
+    The cluster looks healthy meanwhile. The run repeats its request during the 55 s of health
+    checks, and detects the loss.
     """
-    world = single_replica_cluster(offset_after_restart=0)
+    world = single_replica_cluster(offset_after_restart=0, check_count=12, elects_leaders=False)
     offset_of = world.high_watermark_of
 
     def respond_late(server):
@@ -115,13 +110,16 @@ def test_partition_that_responds_late_is_still_compared(delay_s):
     assert_first_broker_is_left_stopped(world)
 
 
-def test_empty_broker_is_stopped_while_its_start_command_still_runs():
+@pytest.mark.parametrize("failing_requests", [(), range(1, 100)], ids=["settings", "no settings"])
+def test_empty_broker_is_stopped_while_its_start_command_still_runs(failing_requests):
     """Broker 1 comes back without its data, and its start command takes 50 s to exit.
 
-    The run stops the broker again within 5 s of its joining the cluster.
+    The run stops the broker again within 5 s of its joining the cluster, even if it could never
+    read its settings.
     """
     slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=50),))
     world = single_replica_cluster(offset_after_restart=0, brokers=(slow_start,) * 3)
+    world.fail_settings_requests(failing_requests)
 
     assert_first_broker_is_left_stopped(world)
 
@@ -270,6 +268,47 @@ def test_loss_that_the_plan_warned_about_only_causes_a_warning(code):
     assert output.count("WITHOUT ITS DATA") == 3
 
 
+def test_warning_about_one_broker_does_not_excuse_the_loss_of_another():
+    """The plan warns that broker 2 may lose its data. Broker 1 then comes back empty."""
+    world = single_replica_cluster(offset_after_restart=0)
+    warning = Problem("under /tmp", code="reboot-loses-data")
+    readiness = replace(world.preflight_results[1], warnings=(warning,))
+    world.hosts[1].preflight = lambda _jvm: readiness
+
+    assert_first_broker_is_left_stopped(world)
+
+
+def test_partial_response_before_the_stop_does_not_replace_earlier_offsets():
+    """The gate repeats its checks, and the broker then returns no offset for its partition."""
+    world = single_replica_cluster(offset_after_restart=0)
+    roll = world.make_roll()
+    roll.watch.single_replicas = {1: {PartitionId("topic", 0): "original"}}
+    read_offsets_before_stop(roll, roll.brokers[1], timeout=5)
+
+    world.high_watermark_of = lambda _server: None
+    read_offsets_before_stop(roll, roll.brokers[1], timeout=5)
+
+    assert roll.offsets_before_stop[1].offsets == {PartitionId("topic", 0): OLD_OFFSET}
+
+
+def test_placement_without_any_topic_does_not_excuse_a_loss():
+    """Broker 1 comes back empty. The first placement after that lists no topics, as the metadata
+    from a new controller does. The run must not conclude that the topic was deleted."""
+    world = single_replica_cluster(offset_after_restart=0)
+    read_placement = world.registry.placement
+
+    def list_no_topics_once_after_the_stop(*arguments, **options):
+        placement = read_placement(*arguments, **options)
+        if not world.stops:
+            return placement
+        world.registry.placement = read_placement
+        return replace(placement, topics=())
+
+    world.registry.placement = list_no_topics_once_after_the_stop
+
+    assert_first_broker_is_left_stopped(world)
+
+
 def cluster_whose_first_broker_comes_back_empty():
     world = CliWorld(Schedule(brokers=(HEALTHY_BROKER,) * 3, replication_factor=1))
     world.high_watermark_of = lambda server: (
@@ -294,6 +333,7 @@ def test_later_runs_are_refused_until_the_broker_is_back():
         world.run_cli(*SHORT_RUN)
     steps = "\n".join(refusal.value.steps)
     assert "contains topic-0" in steps
+    assert "kafka-leader-election.sh" in steps
     # No line of the properties file was lost, so the advice must not mention one.
     assert "line" not in f"{refusal.value} {steps}"
 

@@ -28,10 +28,12 @@ MARKER_OF_1_3 = (
 class WorldWithRecordedLoss(CliWorld):
     """Three brokers after a run whose upgrade installed ``new_file`` and left broker 1 stopped."""
 
-    def __init__(self, new_file=FILE_WITHOUT_RETENTION, old_file=OPERATOR_FILE):
+    def __init__(self, new_file=FILE_WITHOUT_RETENTION, old_file=OPERATOR_FILE, topics=None):
         self.files = {}
         self._old_file = old_file
         super().__init__(Schedule(brokers=(HEALTHY_BROKER,) * 3, post_stop=UPGRADE))
+        if topics:
+            self.registry.topic_settings = lambda _names: topics
         self.on_task_finished = lambda server, _task: self.files.update({server.id: new_file})
         assert self.run_cli(*UPGRADE_RUN).exit_code == ExitStatus.BROKER_DOWN
         self.tasks = Tasks()
@@ -266,3 +268,29 @@ def test_marker_of_version_1_4_refuses_until_the_line_is_back():
 
     world.start_broker_1_with(OPERATOR_FILE)
     assert world.run_cli(*SHORT_RUN, "--broker-ids=2").exit_code == 0
+
+
+def test_topics_that_do_not_fit_into_the_marker_are_described():
+    topics = {f"orders-of-the-european-region-{number}": {} for number in range(150)}
+    world = WorldWithRecordedLoss(topics=topics)
+    world.start_broker_1_with(FILE_WITHOUT_RETENTION)
+
+    steps = "".join(world.run_expecting_refusal(*SHORT_RUN).steps)
+
+    assert "in every topic without its own retention.ms, except " in steps
+
+
+@pytest.mark.parametrize(
+    ("line", "topic_setting"),
+    [("log.retention.hours=720", "retention.ms"), ("log.cleanup.policy=compact", "cleanup.policy")],
+)
+def test_topics_that_version_1_5_0_left_out_of_the_marker_are_described(line, topic_setting):
+    text = MARKER_OF_1_3.replace(
+        "}]",
+        f', "lost": {{"lines": [["{line}", "", ""]], '
+        '"topics": "the topics that the earlier run listed in its output"}}]',
+    )
+
+    (record,) = marker.read(text)
+
+    assert record.loss.topics.startswith(f"every topic without its own {topic_setting}")

@@ -1,0 +1,77 @@
+"""Continue the checks of restarted brokers (`rejoin.py`) during the wait for health.
+
+An empty broker may become the leader of its partitions minutes after it is back, and only then
+reports their offsets. The run does not request an election for that, because clients would then
+write to the empty partitions. The wait for health sets the only time limit.
+"""
+
+from dataclasses import replace
+from functools import partial
+
+from kafka_rolling_restart.model.broker import Broker, names
+from kafka_rolling_restart.model.changes import DataLoss
+from kafka_rolling_restart.model.fate import Outcome
+from kafka_rolling_restart.model.progress import Step
+from kafka_rolling_restart.roll.each_broker import for_each_broker
+from kafka_rolling_restart.roll.leave_stopped import leave_stopped
+from kafka_rolling_restart.roll.loss_messages import data_loss_error, election_command
+from kafka_rolling_restart.roll.roll import OpenCheck, Roll
+
+
+def retry(roll: Roll) -> None:
+    """Request once more what is still unknown. If brokers lose data, stop them and raise
+    `BrokerDown`."""
+    losses = _find_losses(roll)
+    if not losses:
+        return
+    with roll.signals.deferred():
+        while losses:
+            roll.enter(Step.STOPPING, *losses)
+            stops = {node: partial(leave_stopped, roll, node, losses[node]) for node in losses}
+            for_each_broker(roll, stops)
+            losses = _find_losses(roll)  # the rest of the batch may have been elected meanwhile
+        raise data_loss_error(roll, list(roll.data_losses))
+
+
+def close(roll: Roll) -> None:
+    """Warn about what is still unknown, now that the cluster is healthy."""
+    for check in _incomplete(roll).values():
+        check.warn_if_incomplete()
+    roll.open_checks.clear()
+
+
+def with_advice(roll: Roll, outcome: Outcome) -> Outcome:
+    """Add to the last message what the run did not get to verify."""
+    checks = _incomplete(roll)
+    sentences = [outcome.message]
+    if nodes := [node for node in checks if checks[node].are_settings_unverified]:
+        sentences.append(
+            f"The settings of {names(nodes)} are UNVERIFIED: check now that the properties file "
+            "is complete"
+        )
+    if nodes := [node for node in checks if checks[node].is_data_unverified]:
+        sentences.append(
+            f"The data of {names(nodes)} is UNVERIFIED, because the offsets of the partitions that "
+            "have no other replica were not compared. BEFORE you elect a leader or resume the "
+            "roll, check that the log directory still has their old segments. If it does not, "
+            "stop the broker and restore the old directory"
+        )
+        if election := election_command(roll.registry, roll.settings.command_config):
+            sentences.append(f"Only then, if those partitions have no leader, run `{election}`")
+    return replace(outcome, message=". ".join(sentences))
+
+
+def _incomplete(roll: Roll) -> dict[Broker, OpenCheck]:
+    return {
+        node: check
+        for node, check in roll.open_checks.items()
+        if node not in roll.data_losses
+        and (check.is_data_unverified or check.are_settings_unverified)
+    }
+
+
+def _find_losses(roll: Roll) -> dict[Broker, DataLoss]:
+    retries = {node: check.retry for node, check in _incomplete(roll).items()}
+    if not retries:
+        return {}
+    return {node: loss for node, loss in roll.clock.in_parallel(retries).items() if loss}

@@ -1,0 +1,143 @@
+"""A restarted broker is still judged if it gets its leadership or its metadata late."""
+
+import pytest
+
+from kafka_rolling_restart.errors import ExitStatus
+from kafka_rolling_restart.roll import marker
+from tests.simulation.schedule import KRAFT, ZOOKEEPER, BrokerBehaviour, Signal
+from tests.support.samples.properties_files import OPERATOR_FILE
+from tests.support.worlds.file_world import (
+    FILE_WITHOUT_RETENTION,
+    LOSES_DATA,
+    OLD_OFFSET,
+    single_replica_cluster,
+    world_with_replaced_file,
+)
+
+LEADERSHIP_DELAY_S = 280
+
+
+def cluster_with_late_leaders(offset_after_restart, **schedule):
+    """Return brokers whose single-replica partitions stay offline for 280 s after a restart."""
+    defaults = {
+        "brokers": (BrokerBehaviour(leadership_delay_s=LEADERSHIP_DELAY_S),) * 3,
+        "unhealthy_time_limit_s": 600,
+        "has_usable_listener": True,
+    }
+    return single_replica_cluster(offset_after_restart, **defaults | schedule)
+
+
+def assert_left_stopped(world, broker_ids):
+    result = world.run()
+
+    assert result.exit_code == ExitStatus.BROKER_DOWN
+    assert world.ending.code == LOSES_DATA
+    assert "was LEFT STOPPED" in world.ending.message
+    assert "UNVERIFIED" not in world.ending.message
+    assert sorted(world.stopped_ids) == sorted(broker_ids * 2)
+    assert result.eventually_up.isdisjoint(broker_ids)
+    assert sorted(record.node.id for record in marker.read(world.lock.marker)) == broker_ids
+
+
+@pytest.mark.parametrize("check_count", [1, 12])
+@pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
+def test_empty_broker_is_stopped_as_soon_as_it_leads(registry, check_count):
+    world = cluster_with_late_leaders(0, registry=registry, check_count=check_count)
+
+    assert_left_stopped(world, [1])
+
+    led_from = world.servers[0].jvm.registered_at + LEADERSHIP_DELAY_S
+    assert 0 < world.stops[1].at - led_from < 10
+    assert world.elections == []
+    assert ("kafka-leader-election.sh" in world.ending.steps[-1]) == (registry == KRAFT)
+
+
+@pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
+def test_intact_broker_that_leads_late_gets_no_warning(registry):
+    assert cluster_with_late_leaders(OLD_OFFSET, registry=registry).run_quietly() == (0, "")
+
+
+@pytest.mark.parametrize("later_by_s", [0, 15], ids=["together", "during the first stop"])
+def test_every_empty_broker_of_a_batch_is_stopped(later_by_s):
+    """Broker 1 takes 25 s to stop. Broker 2 becomes a leader with it, or during that stop."""
+    brokers = (
+        BrokerBehaviour(leadership_delay_s=100, exits_after_s=25),
+        BrokerBehaviour(leadership_delay_s=100 + later_by_s, exits_after_s=25),
+        BrokerBehaviour(),
+        BrokerBehaviour(),
+    )
+    assert_left_stopped(cluster_with_late_leaders(0, brokers=brokers, max_unavailable=2), [1, 2])
+
+
+def test_signal_does_not_interrupt_the_second_stop():
+    world = cluster_with_late_leaders(0, signals=(Signal(after_stop=2, delay_s=0.5),))
+
+    assert_left_stopped(world, [1])
+
+    assert world.signalled
+
+
+@pytest.mark.parametrize(
+    ("schedule", "exit_code"),
+    [
+        ({"unhealthy_time_limit_s": 60}, ExitStatus.ENDED_EARLY),
+        ({"signals": (Signal(after_stop=1, delay_s=100),)}, 143),
+        ({"signals": (Signal(after_stop=1, delay_s=1),)}, 143),
+    ],
+    ids=["time limit", "SIGTERM during the wait", "SIGTERM during the restart"],
+)
+def test_run_that_ends_before_the_comparison_says_that_the_data_is_unverified(schedule, exit_code):
+    world = cluster_with_late_leaders(0, **schedule)
+
+    assert world.run().exit_code == exit_code
+    assert "The data of broker 1 (n1) is UNVERIFIED" in world.ending.message
+    assert "BEFORE you elect a leader or resume" in world.ending.message
+    assert world.stopped_ids == [1]
+    assert world.elections == []
+
+
+def test_interrupted_run_still_stops_an_empty_broker_that_leads_within_seconds():
+    brokers = (BrokerBehaviour(leadership_delay_s=3),) * 3
+    signals = (Signal(after_stop=1, delay_s=1),)
+    assert_left_stopped(cluster_with_late_leaders(0, brokers=brokers, signals=signals), [1])
+
+
+def test_interrupted_run_does_not_call_verified_data_unverified():
+    world = single_replica_cluster(OLD_OFFSET, signals=(Signal(after_stop=1, delay_s=1),))
+
+    assert world.run().exit_code == 143
+    assert "UNVERIFIED" not in world.output
+
+
+@pytest.mark.parametrize("delay_s", [1, 10])
+def test_lost_line_is_found_although_the_broker_lists_no_topics_yet(delay_s):
+    world = world_with_replaced_file(
+        FILE_WITHOUT_RETENTION,
+        post_stop=None,
+        registry=ZOOKEEPER,
+        has_usable_listener=True,
+        brokers=(BrokerBehaviour(metadata_delay_s=delay_s),) * 3,
+    )
+
+    assert_left_stopped(world, [1])
+
+    assert "DELETED in topic topic." in world.ending.message
+
+
+def test_lost_line_is_found_if_the_settings_become_readable_during_the_wait():
+    """Request 1 is the preflight's. The next eight fail, which is more than the restart sends."""
+    world = world_with_replaced_file(
+        FILE_WITHOUT_RETENTION, post_stop=None, plan_size=1, check_count=12
+    )
+    world.fail_settings_requests(range(2, 10))
+
+    assert_left_stopped(world, [1])
+
+
+def test_interrupted_run_says_that_unreadable_settings_are_unverified():
+    signals = (Signal(after_stop=1, delay_s=1),)
+    world = world_with_replaced_file(OPERATOR_FILE, plan_size=1, signals=signals)
+    world.fail_settings_requests(range(2, 100))
+
+    assert world.run().exit_code == 143
+    assert "The settings of broker 1 (n1) are UNVERIFIED" in world.ending.message
