@@ -3,7 +3,7 @@
 After a lost line, Kafka begins to delete records within 30 s of its start, and the other replicas
 follow as soon as the broker leads. An empty broker accepts writes at offsets that were already
 used. Most runs have no reader, so the run itself stops a broker that has started. It does not ask
-the gate again: the cluster has just done without that broker, and no other batch has begun.
+the gate again: no other batch has begun, and an outage can be repaired, unlike deleted records.
 """
 
 from contextlib import suppress

@@ -56,6 +56,8 @@ class OffsetComparison:
         self._node = node
         self._before = roll.offsets_before_stop.get(node.id, OffsetsBeforeStop())
         self._error = self._before.error
+        # offsets have fallen back, but it is not known whether their topics were created again
+        self.is_loss_suspected = False
         # the partitions that have had records, and are not yet known to have kept them
         self.pending = {partition for partition, offset in self._before.offsets.items() if offset}
 
@@ -80,8 +82,8 @@ class OffsetComparison:
             for partition in self.pending.intersection(offsets)
             if has_fallen_back(before[partition], offsets[partition])
         }
-        if fallen and not self._forget_deleted_partitions():
-            self._error = "some have FALLEN BACK, but their topics may have been created again"
+        self.is_loss_suspected = bool(fallen) and not self._forget_deleted_partitions()
+        if self.is_loss_suspected:
             return None
         lost = {partition: offsets[partition] for partition in fallen & self.pending}
         loss = self._judge_loss(lost, settings) if lost else None
@@ -93,7 +95,7 @@ class OffsetComparison:
         """Stop waiting for the partitions that were deleted, created again or reassigned. Return
         whether the placement could be read."""
         try:
-            placement = self._roll.registry.placement(stopping=())
+            placement = self._roll.registry.placement(stopping=[self._node.id])  # asks the others
         except RegistryUnavailable:
             return False
         if placement is None or not placement.topics:  # a new controller sends the topics last

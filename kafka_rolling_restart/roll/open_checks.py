@@ -7,30 +7,27 @@ write to the empty partitions. The wait for health sets the only time limit.
 
 from dataclasses import replace
 from functools import partial
+from typing import NoReturn
 
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.changes import DataLoss
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Step
-from kafka_rolling_restart.roll.each_broker import for_each_broker
+from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
 from kafka_rolling_restart.roll.leave_stopped import leave_stopped
 from kafka_rolling_restart.roll.loss_messages import data_loss_error, election_command
 from kafka_rolling_restart.roll.roll import OpenCheck, Roll
 
 
-def retry(roll: Roll) -> None:
-    """Request once more what is still unknown. If brokers lose data, stop them and raise
-    `BrokerDown`."""
-    losses = _find_losses(roll)
-    if not losses:
-        return
-    with roll.signals.deferred():
-        while losses:
-            roll.enter(Step.STOPPING, *losses)
-            stops = {node: partial(leave_stopped, roll, node, losses[node]) for node in losses}
-            for_each_broker(roll, stops)
-            losses = _find_losses(roll)  # the rest of the batch may have been elected meanwhile
-        raise data_loss_error(roll, list(roll.data_losses))
+def judge(roll: Roll, verdict: Verdict) -> Verdict:
+    """Request once more what is still unknown, and add a suspected loss to the verdict of a health
+    check. If brokers lose data, stop them and raise `BrokerDown`."""
+    if losses := _find_losses(roll):
+        _stop_and_raise(roll, losses)
+    if suspicion := _describe_suspicion(roll):
+        reason = Reason("offsets", suspicion, code="cluster-state-unknown")
+        return replace(verdict, health=Health.UNHEALTHY, reasons=(*verdict.reasons, reason))
+    return verdict
 
 
 def close(roll: Roll) -> None:
@@ -44,21 +41,25 @@ def with_advice(roll: Roll, outcome: Outcome) -> Outcome:
     """Add to the last message what the run did not get to verify."""
     checks = _incomplete(roll)
     sentences = [outcome.message]
+    steps = outcome.steps
     if nodes := [node for node in checks if checks[node].are_settings_unverified]:
         sentences.append(
             f"The settings of {names(nodes)} are UNVERIFIED: check now that the properties file "
             "is complete"
         )
     if nodes := [node for node in checks if checks[node].is_data_unverified]:
-        sentences.append(
-            f"The data of {names(nodes)} is UNVERIFIED, because the offsets of the partitions that "
-            "have no other replica were not compared. BEFORE you elect a leader or resume the "
-            "roll, check that the log directory still has their old segments. If it does not, "
-            "stop the broker and restore the old directory"
+        reason = _describe_suspicion(roll) or "the offsets were not compared"
+        advice = (
+            "check that the log directory still has the old segments of the partitions that have "
+            "no other replica. If it does not, stop the broker and restore the old directory"
         )
+        sentences.append(f"The data of {names(nodes)} is UNVERIFIED, because {reason}")
+        sentences.append(f"BEFORE you elect a leader or resume the roll, {advice}")
+        if steps:  # those are for another broker of the batch, and may end with an election
+            steps = (f"0. On {names(nodes)}, NOW {advice}", *steps)
         if election := election_command(roll.registry, roll.settings.command_config):
             sentences.append(f"Only then, if those partitions have no leader, run `{election}`")
-    return replace(outcome, message=". ".join(sentences))
+    return replace(outcome, message=". ".join(sentences), steps=steps)
 
 
 def _incomplete(roll: Roll) -> dict[Broker, OpenCheck]:
@@ -75,3 +76,24 @@ def _find_losses(roll: Roll) -> dict[Broker, DataLoss]:
     if not retries:
         return {}
     return {node: loss for node, loss in roll.clock.in_parallel(retries).items() if loss}
+
+
+def _describe_suspicion(roll: Roll) -> str:
+    nodes = [node for node, check in _incomplete(roll).items() if check.is_loss_suspected]
+    if not nodes:
+        return ""
+    return (
+        f"offsets have FALLEN BACK on {names(nodes)}, and the metadata that shows whether their "
+        "topics were created again is unavailable"
+    )
+
+
+def _stop_and_raise(roll: Roll, losses: dict[Broker, DataLoss]) -> NoReturn:
+    with roll.signals.deferred():
+        roll.update_progress(health=None, reasons=(), healthy=0)
+        while losses:
+            roll.enter(Step.STOPPING, *losses)
+            stops = {node: partial(leave_stopped, roll, node, losses[node]) for node in losses}
+            roll.clock.in_parallel(stops)
+            losses = _find_losses(roll)  # the rest of the batch may have been elected meanwhile
+        raise data_loss_error(roll, list(roll.data_losses))

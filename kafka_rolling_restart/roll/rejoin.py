@@ -159,6 +159,10 @@ class RejoinCheck:
         return self._last_process().offsets.is_incomplete
 
     @property
+    def is_loss_suspected(self) -> bool:
+        return self._last_process().offsets.is_loss_suspected
+
+    @property
     def are_settings_unverified(self) -> bool:
         return self._old_settings is not None and not self._last_process().are_settings_safe
 

@@ -81,7 +81,7 @@ def wait_for_health(
     def check_with_clients() -> Verdict:
         verdict = check(roll, postponed)
         # This comes second, so that it includes every partition that the check found online.
-        open_checks.retry(roll)
+        verdict = open_checks.judge(roll, verdict)
         if clients is None:
             return verdict
         return clients.judge(verdict, completes_streak=roll.progress.healthy + 1 >= count)
@@ -266,11 +266,16 @@ def wait_after_restart(roll: Roll, batch: Sequence[Broker]) -> None:
     A broker that drops out loses its leadership, so each new streak has its own election."""
     brokers = [broker for broker in batch if broker.is_broker and broker in roll.done]
     has_failed = False
+    is_postponed = False
     moves = 0  # elections that moved leadership back to these brokers
 
     def elect() -> bool:
-        nonlocal has_failed, moves
+        nonlocal has_failed, is_postponed, moves
         if not roll.elects_leaders or not brokers or has_failed:
+            return False
+        # If a broker has lost its retention setting, its leadership would spread the loss.
+        is_postponed = any(item.are_settings_unverified for item in roll.open_checks.values())
+        if is_postponed:
             return False
         elected = elect_leaders(roll, brokers)
         has_failed = bool(elected.away or elected.problem)  # a retry would cost 30 s each time
@@ -288,6 +293,8 @@ def wait_after_restart(roll: Roll, batch: Sequence[Broker]) -> None:
         return has_failed or bool(elected.back)
 
     wait_for_health(roll, before_streak=elect)
+    if is_postponed:  # by now, the settings are verified, or the run has warned about them
+        wait_for_health(roll, before_streak=elect)
 
 
 def elect_leaders(roll: Roll, brokers: Sequence[Broker]) -> Elected:

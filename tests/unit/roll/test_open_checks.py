@@ -2,7 +2,7 @@
 
 import pytest
 
-from kafka_rolling_restart.errors import ExitStatus
+from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
 from kafka_rolling_restart.roll import marker
 from tests.simulation.schedule import KRAFT, ZOOKEEPER, BrokerBehaviour, Signal
 from tests.support.samples.properties_files import OPERATOR_FILE
@@ -133,6 +133,16 @@ def test_lost_line_is_found_if_the_settings_become_readable_during_the_wait():
 
     assert_left_stopped(world, [1])
 
+    assert world.elections == []
+
+
+def test_broker_whose_settings_stay_unreadable_is_still_elected():
+    world = world_with_replaced_file(OPERATOR_FILE, plan_size=1)
+    world.fail_settings_requests(range(2, 100))
+
+    assert world.run().exit_code == 0
+    assert world.elections == [1]
+
 
 def test_interrupted_run_says_that_unreadable_settings_are_unverified():
     signals = (Signal(after_stop=1, delay_s=1),)
@@ -141,3 +151,37 @@ def test_interrupted_run_says_that_unreadable_settings_are_unverified():
 
     assert world.run().exit_code == 143
     assert "The settings of broker 1 (n1) are UNVERIFIED" in world.ending.message
+
+
+def empty_broker_without_placement(outage_s):
+    """Broker 1 comes back empty, and the topic IDs are unreadable for a while after its stop."""
+    world = single_replica_cluster(0, check_count=1)
+    read_placement = world.registry.placement
+
+    def placement(*arguments, **options):
+        if world.stops and world.clock.now() < world.stops[0].at + outage_s:
+            raise RegistryUnavailable("timed out")
+        return read_placement(*arguments, **options)
+
+    world.registry.placement = placement
+    return world
+
+
+def test_offsets_that_fell_back_hold_the_roll_until_the_loss_is_confirmed():
+    assert_left_stopped(empty_broker_without_placement(outage_s=40), [1])
+
+
+def test_offsets_that_fell_back_are_reported_if_the_loss_is_never_confirmed():
+    world = empty_broker_without_placement(outage_s=5000)
+
+    assert world.run().exit_code == ExitStatus.ENDED_EARLY
+    assert "UNVERIFIED, because offsets have FALLEN BACK" in world.ending.message
+
+
+def test_steps_begin_with_the_unverified_broker_of_the_batch():
+    """Brokers 1 and 2 come back empty, but only broker 1 leads. The last step would elect both."""
+    brokers = (BrokerBehaviour(), BrokerBehaviour(leadership_delay_s=LEADERSHIP_DELAY_S)) * 2
+    world = cluster_with_late_leaders(0, brokers=brokers, max_unavailable=2)
+
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
+    assert "On broker 2 (n2), NOW check" in world.ending.steps[0]
