@@ -56,14 +56,19 @@ class OffsetComparison:
         self._node = node
         self._before = roll.offsets_before_stop.get(node.id, OffsetsBeforeStop())
         self._error = self._before.error
-        # offsets have fallen back, but it is not known whether their topics were created again
-        self.is_loss_suspected = False
+        # The first offsets that were too low. They are kept, because clients refill the partitions.
+        self._fallen: dict[PartitionId, int] = {}
         # the partitions that have had records, and are not yet known to have kept them
         self.pending = {partition for partition, offset in self._before.offsets.items() if offset}
 
     @property
     def is_incomplete(self) -> bool:
         return bool(self.pending or self._before.error)
+
+    @property
+    def is_loss_suspected(self) -> bool:
+        """Whether offsets have fallen back in a topic that is not known to be a new one."""
+        return not self.pending.isdisjoint(self._fallen)
 
     def compare(self, settings: RunningSettings | None) -> DataLoss | None:
         """Make one attempt, and return the loss if the broker must be stopped. ``settings`` are
@@ -76,19 +81,17 @@ class OffsetComparison:
         except RegistryUnavailable as error:
             self._error = str(error)
             return None
-        before = self._before.offsets
-        fallen = {
-            partition
-            for partition in self.pending.intersection(offsets)
-            if has_fallen_back(before[partition], offsets[partition])
-        }
-        self.is_loss_suspected = bool(fallen) and not self._forget_deleted_partitions()
-        if self.is_loss_suspected:
+        for partition in self.pending.intersection(offsets):
+            if has_fallen_back(self._before.offsets[partition], offsets[partition]):
+                self._fallen.setdefault(partition, offsets[partition])
+        if self.is_loss_suspected and not self._forget_deleted_partitions():
             return None
-        lost = {partition: offsets[partition] for partition in fallen & self.pending}
+        lost = {
+            partition: self._fallen[partition] for partition in self.pending & self._fallen.keys()
+        }
         loss = self._judge_loss(lost, settings) if lost else None
         if loss is None:
-            self.pending.difference_update(offsets)
+            self.pending.difference_update(offsets, lost)
         return loss
 
     def _forget_deleted_partitions(self) -> bool:

@@ -65,10 +65,12 @@ def wait_for_health(
     rule: HealthRule | None = None,
     postponed: Collection[int] = (),
     before_streak: Callable[[], bool] = _do_nothing,
+    will_be_repeated: Callable[[], bool] = lambda: False,
 ) -> bool:
     """Wait until the cluster is healthy by the rule, by default that of the options. Return whether
     a check found it unhealthy. The partitions must also tolerate the stop of the ``postponed``
-    nodes. For ``before_streak``, see `wait_until_healthy`."""
+    nodes. For ``before_streak``, see `wait_until_healthy`. After a wait that
+    ``will_be_repeated``, the restarted brokers have not recovered yet."""
     rule = rule or roll.rule
     streak_began = roll.clock.now()
     # each verdict, with the number of under-replicated partitions at that time
@@ -129,9 +131,8 @@ def wait_for_health(
         raise _never_healthy(roll, text, verdicts, had_blips, on_lag) from error
     open_checks.close(roll)
     roll.watch.record_healthy_streak(healthy_at)
-    if clients:
-        clients.end_streak()
-    _record_recovery(roll, streak_began)
+    if not will_be_repeated():
+        _record_recovery(roll, clients, streak_began)
     return any(verdict.health is Health.UNHEALTHY for verdict, _ in verdicts)
 
 
@@ -243,8 +244,10 @@ def renew_health(roll: Roll, had_streak: bool = False) -> bool:
     return was_unhealthy
 
 
-def _record_recovery(roll: Roll, streak_began: float) -> None:
+def _record_recovery(roll: Roll, clients: ClientChecks | None, streak_began: float) -> None:
     """Record when the cluster was healthy after the last restarts, and report their durations."""
+    if clients:
+        clients.end_streak()
     now = roll.clock.now()
     if roll.progress.rolling_since is None:
         roll.update_progress(rolling_since=now)
@@ -292,7 +295,7 @@ def wait_after_restart(roll: Roll, batch: Sequence[Broker]) -> None:
             raise EndedEarly(text, code="cluster-not-healthy")
         return has_failed or bool(elected.back)
 
-    wait_for_health(roll, before_streak=elect)
+    wait_for_health(roll, before_streak=elect, will_be_repeated=lambda: is_postponed)
     if is_postponed:  # by now, the settings are verified, or the run has warned about them
         wait_for_health(roll, before_streak=elect)
 

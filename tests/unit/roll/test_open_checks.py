@@ -136,12 +136,19 @@ def test_lost_line_is_found_if_the_settings_become_readable_during_the_wait():
     assert world.elections == []
 
 
-def test_broker_whose_settings_stay_unreadable_is_still_elected():
+def test_broker_whose_settings_stay_unreadable_is_elected_before_it_has_recovered():
     world = world_with_replaced_file(OPERATOR_FILE, plan_size=1)
     world.fail_settings_requests(range(2, 100))
+    election_times = []
+
+    def record_election(_ids, _timeout):
+        election_times.append(world.clock.now())
+        return ()
+
+    world.registry.elect_preferred = record_election
 
     assert world.run().exit_code == 0
-    assert world.elections == [1]
+    assert world.stops[0].at < election_times[-1] < world.roll.progress.records[0].recovered_at
 
 
 def test_interrupted_run_says_that_unreadable_settings_are_unverified():
@@ -169,6 +176,18 @@ def empty_broker_without_placement(outage_s):
 
 def test_offsets_that_fell_back_hold_the_roll_until_the_loss_is_confirmed():
     assert_left_stopped(empty_broker_without_placement(outage_s=40), [1])
+
+
+def test_suspected_loss_is_not_forgotten_when_clients_refill_the_partition():
+    world = empty_broker_without_placement(outage_s=40)
+
+    def high_watermark_of(_server):
+        is_empty = world.stops and world.clock.now() < world.stops[0].at + 25
+        return 0 if is_empty else OLD_OFFSET
+
+    world.high_watermark_of = high_watermark_of
+
+    assert_left_stopped(world, [1])
 
 
 def test_offsets_that_fell_back_are_reported_if_the_loss_is_never_confirmed():
