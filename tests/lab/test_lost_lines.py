@@ -1,6 +1,7 @@
 """No record may be lost when an upgrade removes log.retention.hours from server.properties.
 
-The brokers check their retention on Kafka's default schedule.
+The brokers check their retention on Kafka's default schedule. Each test boots its own cluster,
+because records of earlier tests would change the count, and keep the old segments from expiring.
 """
 
 import re
@@ -16,11 +17,12 @@ from tests.support.readers.last_lines import ending_of
 
 from .base import PARTITIONS, TOPIC
 from .broker import ACTIVE_CONTROLLERS
-from .cache import on_labs
 from .command import ExitCode, run_printed_command
 from .containers import ContainerLab, why_no_containers
 from .daemon import wait_for
 from .host_scripts.process import LAUNCH_SCRIPT
+from .kraft import KraftLab
+from .lab import Lab
 
 ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 LOSES_DATA = "restart-loses-data"
@@ -30,8 +32,6 @@ RECORDS = 3000  # broker 1 is the preferred leader for a third of them
 RETENTION_WAIT_S = 120  # Kafka's first retention pass comes 30 s after its start
 PREFERRED_ELECTION = 0
 START = "service kafka start"
-
-on_kafka_4 = on_labs("kraft_lab", {"version": "4.1", "controllers": 1})
 
 
 def properties(host):
@@ -54,9 +54,10 @@ def write_old_records(lab):
 
 
 @pytest.fixture
-def cluster(kraft_lab, lab_cache):
-    lab_cache.discard_after_test()
-    return write_old_records(kraft_lab)
+def cluster(lab_cache):
+    return write_old_records(
+        lab_cache.hold(object(), lambda: KraftLab(version="4.1", controllers=1))
+    )
 
 
 def drop_retention_command(host):
@@ -122,7 +123,6 @@ def assert_nothing_is_lost(lab, result, tmp_path, before_repair=lambda: None):
     assert count_records_after_election(lab) == RECORDS
 
 
-@on_kafka_4
 @pytest.mark.parametrize("last_command", ["true", "false"], ids=["succeeds", "fails"])
 def test_broker_is_left_stopped_if_an_upgrade_drops_its_retention(cluster, tmp_path, last_command):
     """The upgrade deletes broker 1's retention setting. The records are ten days old, so Kafka's
@@ -145,7 +145,6 @@ def test_broker_is_left_stopped_if_an_upgrade_drops_its_retention(cluster, tmp_p
     assert_nothing_is_lost(cluster, result, tmp_path)
 
 
-@on_kafka_4
 def test_broker_is_stopped_again_if_its_start_script_drops_its_retention(cluster, tmp_path):
     """Broker 1 loses its retention setting during the start, too late for a check of the file. The
     tool must stop the broker before Kafka's default retention deletes the ten-day-old records."""
@@ -163,7 +162,6 @@ def test_broker_is_stopped_again_if_its_start_script_drops_its_retention(cluster
     )
 
 
-@on_kafka_4
 def test_broker_is_stopped_again_if_the_upgrade_starts_it_without_its_retention(cluster, tmp_path):
     """The upgrade deletes broker 1's retention setting, and starts the broker itself. The tool must
     stop the broker before Kafka's default retention deletes the ten-day-old records."""
@@ -172,7 +170,6 @@ def test_broker_is_stopped_again_if_the_upgrade_starts_it_without_its_retention(
     assert_nothing_is_lost(cluster, result, tmp_path)
 
 
-@on_kafka_4
 def test_broker_without_its_retention_is_stopped_before_its_start_command_exits(cluster):
     """The start command deletes the retention setting, starts broker 1, and then sleeps for 100 s.
     Kafka's default retention would delete the ten-day-old records during that sleep. The tool must
@@ -191,12 +188,10 @@ def test_broker_without_its_retention_is_stopped_before_its_start_command_exits(
     assert not host.is_up()
 
 
-def test_zookeeper_broker_with_jmxproxy_is_stopped_if_it_loses_its_retention(
-    lab, lab_cache, tmp_path
-):
+def test_zookeeper_broker_with_jmxproxy_is_stopped_if_it_loses_its_retention(lab_cache, tmp_path):
     """The upgrade deletes broker 1's retention setting, and the broker starts without it. The tool
     must stop the broker before Kafka's default retention deletes the ten-day-old records."""
-    lab_cache.discard_after_test()
+    lab = lab_cache.hold(object(), Lab)
     write_old_records(lab)
     host = lab.hosts[0]
     # Disable the check of the file, so that the tool only notices the change after the start.
@@ -224,12 +219,12 @@ def allow_long_pauses(lab):
 
 
 def test_broker_without_its_retention_is_stopped_although_it_has_no_metadata_yet(
-    lab, lab_cache, tmp_path
+    lab_cache, tmp_path
 ):
     """Broker 1 starts without its retention setting. The controller is frozen until 10 s after the
     broker has registered, so the broker lists no topics. The tool must not conclude that no topic
     is at risk."""
-    lab_cache.discard_after_test()
+    lab = lab_cache.hold(object(), Lab)
     allow_long_pauses(lab)
     write_old_records(lab)
     host = lab.hosts[0]
@@ -257,8 +252,7 @@ def test_broker_in_a_container_is_stopped_if_it_loses_its_retention(lab_cache, t
     ten-day-old records. The run must abort with the broker stopped and every record intact."""
     if reason := why_no_containers():
         pytest.skip(reason)
-    lab = lab_cache.hold("containers", ContainerLab)
-    lab_cache.discard_after_test()
+    lab = lab_cache.hold(object(), ContainerLab)
     write_old_records(lab)
     commands = ("--stop-command", "podman stop kafka", "--start-command", "podman start kafka")
     upgrade = ("--broker-ids", "1", "--while-stopped", drop_retention_command(lab.hosts[0]))
@@ -268,7 +262,6 @@ def test_broker_in_a_container_is_stopped_if_it_loses_its_retention(lab_cache, t
     assert_nothing_is_lost(lab, result, tmp_path)
 
 
-@on_kafka_4
 def test_retry_is_refused_after_the_broker_was_started_externally(cluster, tmp_path):
     """An upgrade deletes broker 1's retention setting, so the tool leaves the broker stopped. The
     test starts the broker anyway, and Kafka deletes its old records. A second run must be refused,
@@ -302,7 +295,6 @@ def test_retry_is_refused_after_the_broker_was_started_externally(cluster, tmp_p
     assert "earlier run" not in cluster.run(*ARGUMENTS, "--dry-run").output
 
 
-@on_kafka_4
 def test_roll_is_refused_until_a_deleted_setting_is_restored(cluster):
     """The test deletes the retention setting from broker 1's properties file, and then does the
     same with log.dirs. In both cases, a restart would apply Kafka's default and lose data. The tool
