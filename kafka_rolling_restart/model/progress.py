@@ -71,6 +71,7 @@ class Record:
     recovery: LogRecovery | None = None  # while it starts
     changes: tuple[Change, ...] = ()  # what its restart changes
     were_settings_compared: bool = False
+    loses_data: bool = False  # if it runs, so this run leaves it stopped
     problem: str = ""
     start_by_hand: str = ""  # the command to start it by hand, once the stop command was sent
 
@@ -171,6 +172,16 @@ class Progress:
     def stopped(self) -> list[Record]:
         """The brokers that this run has stopped, and that are not back."""
         return [record for record in self.records if record.is_stopped]
+
+    @property
+    def losing_data(self) -> list[Broker]:
+        """The brokers that this run leaves stopped on purpose, or is trying to."""
+        return [record.broker for record in self.records if record.loses_data]
+
+    @property
+    def coming_back(self) -> list[Broker]:
+        """The stopped brokers that this run intends to bring back."""
+        return [record.broker for record in self.stopped if not record.loses_data]
 
     def may_be_down(self, outcome: Outcome | None) -> list[Record]:
         """Return the stopped brokers, and those that were restarted but lost at the end."""

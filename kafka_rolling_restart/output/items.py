@@ -136,10 +136,3 @@ class PlainScreen(Sink):
     def take(self, item: object) -> None:
         for descriptor, text in plain(item):
             write(descriptor, text)
-
-
-def when_run_ends(stopped: int) -> str:
-    """Say when the run will exit, after a signal that came with ``stopped`` brokers down."""
-    if stopped <= 1:
-        return "the run will exit once the stopped broker is back"
-    return f"the run will exit once the {stopped} stopped brokers are back"

@@ -19,6 +19,7 @@ from kafka_rolling_restart.model.verdict import Health, Verdict
 from kafka_rolling_restart.output import items
 from kafka_rolling_restart.output.items import Brief, Entry, Level, Raw, Sheet
 from kafka_rolling_restart.output.report_file import ReportFile
+from kafka_rolling_restart.output.signal_notice import describe_second_signal, when_run_ends
 from kafka_rolling_restart.output.tables import PlanRow, Table, plan_table, result_table
 from kafka_rolling_restart.output.writer import (
     DRAIN_TIMEOUT_S,
@@ -77,7 +78,7 @@ class Report:
         self._clock = clock or Clock()
         self._last_reasons: tuple[str, ...] = ()
         self._reason_shown_at = 0.0
-        self._stopped = 0  # brokers that this run has stopped, and that are not back
+        self._latest_progress = Progress(now=0.0, began=0.0)
         self._final_thread: int | None = None  # once set, only this thread may write
 
     def say(
@@ -157,7 +158,7 @@ class Report:
         self._quiet = self._wants_quiet
 
     def progress(self, progress: Progress) -> None:
-        self._stopped = len(progress.stopped)
+        self._latest_progress = progress
         if self.keyboard is not None:
             self.keyboard.listen(progress.is_in_progress)
         self._writer.put(progress)
@@ -211,15 +212,10 @@ class Report:
 
     def signal(self, name: str) -> None:
         """Show that the run ends later because of a signal; safe within a signal handler."""
-        text = f"{name} received: {items.when_run_ends(self._stopped)}"
+        progress = self._latest_progress
+        text = f"{name} received: {when_run_ends(progress)}"
         if name != KEY:
-            down = "The stopped broker would stay DOWN until its host starts it"
-            if self._stopped > 1:
-                down = "The stopped brokers would stay DOWN until their hosts start them"
-            text += (
-                f". A second signal aborts the run immediately. {down}, after 15 s or more. If "
-                "there was a [no-guard] warning, you must start the broker yourself"
-            )
+            text += f". {describe_second_signal(progress)}"
         entry = self._entry(Level.WARNING, text, descriptor=STDERR, code="signal-received")
         self._publish(entry)
         # Whoever pressed Ctrl-C must see this now: also with --quiet, and if the output goes to a

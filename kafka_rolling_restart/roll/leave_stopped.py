@@ -70,6 +70,7 @@ def _ensure_stopped(roll: Roll, node: Broker, loss: DataLoss, is_running: bool) 
         state=State.RESTARTING,
         complete=False,
         back_at=None,
+        loses_data=True,
         start_by_hand=f"# {roll.hosts[node.id].start_by_hand}",  # scripts must not run it
     )
     roll.enter_for(Step.STOPPING, node)

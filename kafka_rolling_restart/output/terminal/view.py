@@ -12,7 +12,8 @@ from kafka_rolling_restart.model.broker import counted, ranges
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step, duration
 from kafka_rolling_restart.model.traffic import ClientTraffic
 from kafka_rolling_restart.output import tables
-from kafka_rolling_restart.output.items import Keys, when_run_ends
+from kafka_rolling_restart.output.items import Keys
+from kafka_rolling_restart.output.signal_notice import when_run_ends
 from kafka_rolling_restart.output.terminal.cluster_map import cluster_map
 from kafka_rolling_restart.text import masked_message, shorten
 
@@ -43,7 +44,7 @@ def view(scene: Scene, width: int, height: int) -> list[Text]:
     last = prose(scene.keys.text, "quiet", width, 2) if scene.keys.text else []
     notice = "PAUSED: no broker will be stopped until you press p" if scene.keys.is_paused else ""
     if scene.signal:
-        notice = f"{scene.signal} received: {when_run_ends(len(scene.progress.stopped))}"
+        notice = f"{scene.signal} received: {when_run_ends(scene.progress)}"
     # Each block has a rank. If they do not all fit, the highest rank is dropped first.
     first = [
         (0, _step(scene, width)),

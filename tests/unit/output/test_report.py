@@ -193,6 +193,19 @@ def test_signal_message_counts_the_brokers_a_second_signal_leaves_down(
     assert expected_text in writer.lines[-1]
 
 
+def test_signal_message_separates_a_broker_that_loses_data_from_the_rest_of_its_batch() -> None:
+    writer = CapturedOutput()
+    report = Report(writer)
+    records = (Record(BROKERS[0], State.DOWN, loses_data=True), Record(BROKERS[1], State.DOWN))
+    report.progress(Progress(now=1, began=1, records=records, step=Step.STARTING))
+    report.signal("SIGINT")
+    notice = writer.lines[-1]
+
+    assert f"once {BROKERS[0]} is stopped and the rest of the batch is back" in notice
+    assert "The rest of the batch would stay DOWN" in notice
+    assert f"Do NOT start {BROKERS[0]}," in notice
+
+
 def test_background_thread_prints_nothing_after_the_final_lines() -> None:
     """For example, a post-stop task may still be running after a second signal aborts the run."""
     writer = CapturedOutput()

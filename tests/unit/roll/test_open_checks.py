@@ -77,6 +77,28 @@ def test_signal_does_not_interrupt_the_second_stop():
     assert world.signalled
 
 
+def signal_notice(world):
+    (notice,) = [line for line in world.output.splitlines() if "[signal-received]" in line]
+    return notice
+
+
+@pytest.mark.parametrize("leadership_delay_s", [0, LEADERSHIP_DELAY_S])
+def test_signal_during_the_second_stop_does_not_advise_a_start(leadership_delay_s):
+    world = cluster_with_late_leaders(
+        0,
+        brokers=(BrokerBehaviour(leadership_delay_s=leadership_delay_s),) * 3,
+        signals=(Signal(after_stop=2, delay_s=0.5),),
+    )
+
+    assert_left_stopped(world, [1])
+
+    notice = signal_notice(world)
+    assert "exit once broker 1 (n1) is stopped" in notice
+    assert "Do NOT start broker 1 (n1)" in notice
+    assert "is back" not in notice
+    assert "you must start" not in notice
+
+
 @pytest.mark.parametrize(
     ("schedule", "exit_code"),
     [
