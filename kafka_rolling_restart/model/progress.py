@@ -71,7 +71,7 @@ class Record:
     recovery: LogRecovery | None = None  # while it starts
     changes: tuple[Change, ...] = ()  # what its restart changes
     were_settings_compared: bool = False
-    loses_data: bool = False  # if it runs, so this run leaves it stopped
+    loses_data: bool = False  # the broker loses data if it runs, so it must stay stopped
     problem: str = ""
     start_by_hand: str = ""  # the command to start it by hand, once the stop command was sent
 
