@@ -52,6 +52,25 @@ def test_empty_broker_is_stopped_as_soon_as_it_leads(registry, check_count):
     assert ("kafka-leader-election.sh" in world.ending.steps[-1]) == (registry == KRAFT)
 
 
+def test_empty_broker_that_begins_to_lead_during_the_last_health_check_is_stopped():
+    """Each health check is slow, and broker 1 is elected during the only one after its restart. A
+    request for its offsets before that check would get none, and the roll would continue."""
+    world = cluster_with_late_leaders(0, check_count=1, elects_leaders=False)
+
+    def delay_health_checks():
+        check = world.roll.watch.check
+
+        def slow_check(*arguments):
+            world.clock.sleep(LEADERSHIP_DELAY_S)
+            return check(*arguments)
+
+        world.roll.watch.check = slow_check
+
+    world.after_preflight = delay_health_checks
+
+    assert_left_stopped(world, [1])
+
+
 @pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
 def test_intact_broker_that_leads_late_gets_no_warning(registry):
     assert cluster_with_late_leaders(OLD_OFFSET, registry=registry).run_quietly() == (0, "")
@@ -118,8 +137,9 @@ def test_run_that_ends_before_the_comparison_says_that_the_data_is_unverified(sc
     assert world.elections == []
 
 
-def test_interrupted_run_still_stops_an_empty_broker_that_leads_within_seconds():
-    brokers = (BrokerBehaviour(leadership_delay_s=3),) * 3
+@pytest.mark.parametrize("delay_s", [3, 25])
+def test_interrupted_run_still_stops_an_empty_broker_that_leads_within_seconds(delay_s):
+    brokers = (BrokerBehaviour(leadership_delay_s=delay_s),) * 3
     signals = (Signal(after_stop=1, delay_s=1),)
     assert_left_stopped(cluster_with_late_leaders(0, brokers=brokers, signals=signals), [1])
 
@@ -197,11 +217,11 @@ def empty_broker_without_placement(outage_s):
 
 
 def test_offsets_that_fell_back_hold_the_roll_until_the_loss_is_confirmed():
-    assert_left_stopped(empty_broker_without_placement(outage_s=40), [1])
+    assert_left_stopped(empty_broker_without_placement(outage_s=70), [1])
 
 
 def test_suspected_loss_is_not_forgotten_when_clients_refill_the_partition():
-    world = empty_broker_without_placement(outage_s=40)
+    world = empty_broker_without_placement(outage_s=70)
 
     def high_watermark_of(_server):
         is_empty = world.stops and world.clock.now() < world.stops[0].at + 25
