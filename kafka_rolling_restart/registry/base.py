@@ -224,10 +224,11 @@ def describe_holder(written: bytes, where: str) -> str:
 
 
 def tool_options(
-    server: Address, command_config: str | None, config_option: str = "--command-config"
+    servers: Sequence[Address], command_config: str | None, config_option: str = "--command-config"
 ) -> str:
-    """Return the options with which Kafka's own tools connect to a broker."""
-    options = f"--bootstrap-server {quoted(joined(server))}"
+    """Return the options with which Kafka's own tools connect to any of these brokers."""
+    addresses = ",".join(map(joined, servers))
+    options = f"--bootstrap-server {quoted(addresses)}"
     if command_config:
         options += f" {config_option} {quoted(command_config)}"
     return options

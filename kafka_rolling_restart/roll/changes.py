@@ -80,7 +80,7 @@ def _with_command(roll: Roll, node: Broker, change: Change) -> Change:
 def connection_options(roll: Roll) -> str:
     """Return the options with which Kafka's own tools reach the cluster."""
     broker = next(node for node in roll.brokers.values() if node.is_broker)
-    return tool_options((broker.host, broker.port), roll.settings.command_config)
+    return tool_options([(broker.host, broker.port)], roll.settings.command_config)
 
 
 def report_changes(roll: Roll) -> None:

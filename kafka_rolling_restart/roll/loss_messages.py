@@ -71,7 +71,7 @@ def election_command(registry: Registry, command_config: str | None) -> str:
     a broker's partitions stay without a leader after its log directory was exchanged."""
     if not registry.is_kraft:
         return ""
-    options = tool_options(registry.servers[0], command_config, config_option="--admin.config")
+    options = tool_options(registry.servers, command_config, config_option="--admin.config")
     return f"kafka-leader-election.sh {options} --election-type preferred --all-topic-partitions"
 
 

@@ -57,7 +57,7 @@ def test_broker_whose_offsets_fell_back_is_left_stopped(offset):
     assert "Set aside /data/1 on n1" in set_aside_step
     assert "reset their offsets" in consumer_step
     assert "start broker 1" in start_step
-    assert "kafka-leader-election.sh --bootstrap-server n1:9001 " in election_step
+    assert "kafka-leader-election.sh --bootstrap-server n1:9001,n2:9002,n3:9003 " in election_step
     # No line of the properties file was lost, so the advice must not mention one.
     assert "line" not in ending.message + "".join(ending.steps)
 
@@ -91,14 +91,16 @@ def test_broker_that_kept_its_data_or_lost_only_its_last_records_continues(offse
     assert output == ""
 
 
-@pytest.mark.parametrize("delay_s", [2, 20, 50])
-def test_partition_that_responds_late_is_still_compared(delay_s):
+@pytest.mark.parametrize(("delay_s", "check_count"), [(2, 1), (20, 1), (20, 12), (50, 12)])
+def test_partition_that_responds_late_is_still_compared(delay_s, check_count):
     """Broker 1 comes back without its data, and reports no offset (None) for ``delay_s``.
 
-    The cluster looks healthy meanwhile. The run repeats its request during the 55 s of health
-    checks, and detects the loss.
+    The cluster looks healthy meanwhile. The run repeats its request for 30 s, and then during the
+    health checks, 12 of which take 55 s.
     """
-    world = single_replica_cluster(offset_after_restart=0, check_count=12, elects_leaders=False)
+    world = single_replica_cluster(
+        offset_after_restart=0, check_count=check_count, elects_leaders=False
+    )
     offset_of = world.high_watermark_of
 
     def respond_late(server):
