@@ -371,6 +371,14 @@ class Kraft(Brokers):
 
     # Which brokers to ask
 
+    def answering(self, without: Collection[int] = ()) -> list[int]:
+        if not self.addresses:  # before Kafka 4.0, the metadata omits fenced brokers
+            raise KafkaUnavailable(
+                "the cluster lists no brokers, so all are fenced",
+                "Check that the controllers are running, and that the brokers can reach them",
+            )
+        return super().answering(without)
+
     def sources(self, without: Collection[int], until: float) -> list[int]:
         """Return brokers that are caught up with the quorum, or that answer if no broker knows the
         quorum yet."""

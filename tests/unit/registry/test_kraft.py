@@ -713,6 +713,19 @@ def test_before_kafka_4_voters_of_unknown_role_are_watched_but_not_restarted(
             choose_nodes(nodes, replace(RUN_SETTINGS, roles=requested_roles), controller=None)
 
 
+def test_before_kafka_4_the_error_says_that_all_brokers_are_fenced(kafka: FakeCluster) -> None:
+    """Metadata without brokers is a valid response in KRaft, unlike with ZooKeeper."""
+    kafka.keep_in_zookeeper_mode()  # Kafka 3.9, with all brokers in KRaft mode
+    kafka.remove_brokers(1, 2, 3)
+    registry = make_registry(kafka)
+    registry.connect()
+
+    for request in (registry.controller, registry.brokers):
+        with pytest.raises(RegistryUnavailable, match="all are fenced") as error:
+            request()
+        assert error.value.code == "registry-unreachable"
+
+
 def test_fenced_broker_stays_fenced_if_a_3_9_source_cannot_report_it(kafka: FakeCluster) -> None:
     """Broker 1 is fenced during an upgrade to Kafka 4. A Kafka 3.9 broker omits fenced brokers from
     its response. The tool must remember that broker 1 is fenced until a response lists it as
