@@ -306,6 +306,14 @@ def test_escaped_line_end_or_tab_does_not_hide_a_secret(command, mask) -> None:
     assert text.isprintable()
 
 
+def test_backticks_in_an_escaped_command_do_not_hide_a_secret() -> None:
+    """The command's first backtick seems to close the one with which the message quotes it."""
+    command = command_on_one_line("PASSWORD=swordfish\nsshpass -p hunter2 echo `date`")
+    masked_command = command_on_one_line("PASSWORD=***\nsshpass -p *** echo `date`")
+
+    assert masked_message(f"Run `{command}`") == f"Run `{masked_command}`"
+
+
 def test_escaped_command_without_a_secret_is_unchanged() -> None:
     command = command_on_one_line("echo 'a\\nb'\n\tservice kafka start")
     assert masked(command) == command
