@@ -64,6 +64,7 @@ class GroupTraffic:
     # For each partition that it was keeping up with: when its committed offset last moved, or was
     # at the end of the partition.
     active_at: Mapping[PartitionTraffic, float]
+    is_regular: bool  # it committed frequently on each of its steady partitions
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,8 @@ before the stop, and ended just when the broker took over its partitions again. 
 
 1. at least two, and at least a quarter, of the broker's steady topics have had no writes there
    since then, or at least two, and half, of its consumer groups have stopped committing there;
-2. one topic has missed `MISSED_RECORDS` there, while it is still written to elsewhere; or
+2. one topic has missed `MISSED_RECORDS` there, while it is still written to elsewhere, or one
+   regular group has missed as many there, while it still commits everywhere else; or
 3. the cluster has only one steady topic, and that has had no writes there.
 
 Any other such silence gets a warning.
@@ -31,6 +32,8 @@ MIN_EVEN_SHARE = 0.75
 # Clients find a new leader within about 10 s. A group also needs up to 45 s for a rebalance.
 WRITES_QUIET_S = 30.0
 GROUP_QUIET_S = 75.0
+# A single group is undecided only after this long, so that Ctrl-C does not record a rebalance.
+MIN_SINGLE_GROUP_QUIET_S = 45.0
 MIN_QUIET_INTERVALS = 2  # with a long --check-interval, one may fall between two writes
 # A batch job that ends does not finish all its partitions in the same interval.
 WRITTEN_ELSEWHERE_AFTER_S = 15.0
@@ -92,7 +95,7 @@ def _stall_on(
         if (since := _stopped_since(broker_id, group, ahead_s)) is not None
     }
     holding_topics = _holding_topics(silent, its_topics, is_only_topic=len(steady) == 1)
-    holding_groups = stopped if _is_share(stopped, its_groups, MIN_SHARE_OF_GROUPS) else {}
+    holding_groups = _holding_groups(broker_id, stopped, its_groups, ahead_s)
     # Only the evidence for a hold is named: the hold lasts until that traffic has resumed.
     if holding_topics or holding_groups:
         return _make_stall(broker_id, holding_topics, holding_groups, holds=True)
@@ -112,6 +115,44 @@ def _holding_topics(
         for topic in silent
         if topic.is_written_elsewhere and topic.missed_records >= MISSED_RECORDS
     ]
+
+
+def _holding_groups(
+    broker_id: int, stopped: Mapping[str, float], its_groups: Sequence[GroupTraffic], ahead_s: float
+) -> Mapping[str, float]:
+    """Return the stopped groups that hold the roll: all by rule 1, or some by rule 2."""
+    if _is_share(stopped, its_groups, MIN_SHARE_OF_GROUPS):
+        return stopped
+    return {
+        group.name: stopped[group.name]
+        for group in its_groups
+        if group.name in stopped
+        and group.is_regular
+        and _has_missed_records(broker_id, group, stopped[group.name], ahead_s)
+        and _commits_everywhere_else(broker_id, group, stopped[group.name])
+    }
+
+
+def _has_missed_records(broker_id: int, group: GroupTraffic, since: float, ahead_s: float) -> bool:
+    own = _steady_on(broker_id, group.active_at)
+    takeovers = [partition.takeover.at for partition in own if partition.takeover]
+    silent_s = group.read_at - max(since, *takeovers)
+    missed_records = (silent_s + ahead_s) * sum(partition.usual_rate for partition in own)
+    return silent_s >= MIN_SINGLE_GROUP_QUIET_S and missed_records >= MISSED_RECORDS
+
+
+def _commits_everywhere_else(broker_id: int, group: GroupTraffic, since: float) -> bool:
+    """A job that has ended commits nowhere, and a stuck member usually has partitions on other
+    brokers too."""
+    recently = max(since, group.read_at - group.usual_silence_s - LAST_COMMIT_S)
+    others = [
+        partition
+        for partition in group.active_at
+        if partition.leader != broker_id
+        and partition.usual_rate
+        and partition.written_at > recently
+    ]
+    return bool(others) and all(group.active_at[partition] > recently for partition in others)
 
 
 def _make_stall(

@@ -1,5 +1,6 @@
 import java.io.FileReader;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
@@ -12,7 +13,8 @@ import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
  * Five applications in one JVM, each with its own client and mostly Kafka's default settings.
- * The only argument is a properties file that says how to connect.
+ * The first argument is a properties file that says how to connect, and the others name the
+ * applications to run.
  */
 public class MixedTraffic {
     interface Application {
@@ -28,11 +30,15 @@ public class MixedTraffic {
         try (var file = new FileReader(arguments[0])) {
             CONNECTION.load(file);
         }
-        keepRunning("orders", () -> produce("orders", true, 100));
-        keepRunning("logs", () -> produce("logs", false, 1000));
-        keepRunning("payments", () -> produceInTransactions("payments"));
-        keepRunning("billing", () -> consume("billing", List.of("orders", "payments"), 5_000));
-        keepRunning("archive", () -> consume("archive", List.of("orders", "logs"), 60_000));
+        Map<String, Application> applications = new HashMap<>();
+        applications.put("orders", () -> produce("orders", true, 100));
+        applications.put("logs", () -> produce("logs", false, 1000));
+        applications.put("payments", () -> produceInTransactions("payments"));
+        applications.put("billing", () -> consume("billing", List.of("orders", "payments"), 5_000));
+        applications.put("archive", () -> consume("archive", List.of("orders", "logs"), 60_000));
+        for (String name : List.of(arguments).subList(1, arguments.length)) {
+            keepRunning(name, applications.get(name));
+        }
     }
 
     /** Run an application, and start it again when it fails, as a service manager would. */

@@ -2,7 +2,7 @@
 clients out."""
 
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -39,19 +39,21 @@ def secure_connection(lab: KraftLab) -> str:
 
 
 @contextmanager
-def mixed_traffic(lab: BaseLab, connection: str) -> Iterator[Daemon]:
-    """Run the Java clients with the properties in ``connection``. The `with` block begins once all
-    clients are working."""
+def mixed_traffic(
+    lab: BaseLab, connection: str, names: Sequence[str] = (*PARTITIONS, *GROUPS)
+) -> Iterator[Daemon]:
+    """Run the Java clients with the properties in ``connection``. ``names`` selects producers by
+    their topic, and consumers by their group. The `with` block begins once all are working."""
     _create_topics(lab)
     directory = Path(tempfile.mkdtemp(prefix="traffic-", dir=lab.directory))
     properties = directory / "client.properties"
     properties.write_text(connection)
     command = java_command(fetch_jars(NEWEST), directory, "128m", "ERROR", str(SOURCE))
-    applications = Daemon("traffic", [*command, str(properties)], directory)
+    applications = Daemon("traffic", [*command, str(properties), *names], directory)
 
     def are_working() -> bool:
         log = applications.log.read_text()
-        return all(f"{name} is working" in log for name in (*PARTITIONS, *GROUPS))
+        return all(f"{name} is working" in log for name in names)
 
     applications.start()
     try:

@@ -7,13 +7,21 @@ from collections.abc import Iterator
 
 import pytest
 
+from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinator_partition
+
 from .cache import on_labs
-from .command import ExitCode
+from .command import ExitCode, run_printed_command
 from .kraft import KraftLab
-from .mixed_traffic import misconfigured, mixed_traffic, other_sasl_mechanism, secure_connection
+from .mixed_traffic import (
+    misconfigured,
+    mixed_traffic,
+    other_sasl_mechanism,
+    secure_connection,
+    wrong_advertised_port,
+)
 from .terminal import Terminal
 
-pytestmark = [on_labs("kraft_lab", {"combined": True}), pytest.mark.usefixtures("applications")]
+pytestmark = on_labs("kraft_lab", {"combined": True})
 
 ROLL = ("--cluster-type", "lab", "--check-count", "6")
 STALLED = "clients-stalled"
@@ -28,6 +36,7 @@ def applications(kraft_lab: KraftLab) -> Iterator[None]:
         yield
 
 
+@pytest.mark.usefixtures("applications")
 def test_canary_chosen_at_the_prompt_watches_clients_and_the_roll_finishes(
     kraft_lab: KraftLab,
 ) -> None:
@@ -55,6 +64,7 @@ def test_canary_chosen_at_the_prompt_watches_clients_and_the_roll_finishes(
     assert kraft_lab.observer.nodes_with_new_pid() == [1, 2, 3]
 
 
+@pytest.mark.usefixtures("applications")
 def test_client_lockout_is_limited_to_one_broker_until_it_is_fixed(kraft_lab: KraftLab) -> None:
     """After its restart, a broker no longer offers the SASL mechanism that the clients use. The run
     must detect the stalled clients, and restart no other broker until that one is fixed."""
@@ -88,4 +98,55 @@ def test_client_lockout_is_limited_to_one_broker_until_it_is_fixed(kraft_lab: Kr
 
     assert result.exit_code == 0, result.output
     assert "has resumed" in result.output, result.output
+    assert kraft_lab.observer.nodes_with_new_pid() == [1, 2, 3]
+
+
+@pytest.fixture
+def one_group_on_its_own_listener(kraft_lab: KraftLab) -> Iterator[None]:
+    plaintext = f"bootstrap.servers={kraft_lab.bootstrap}"
+    with (
+        mixed_traffic(kraft_lab, plaintext, names=["orders", "payments"]),
+        mixed_traffic(kraft_lab, secure_connection(kraft_lab), names=["billing"]),
+    ):
+        yield
+
+
+def preferred_coordinator(lab: KraftLab, group: str) -> int:
+    with lab.admin() as admin:
+        (topic,) = admin.describe_topics([OFFSETS_TOPIC])
+    replicas = {item["partition_index"]: item["replica_nodes"] for item in topic["partitions"]}
+    return replicas[coordinator_partition(group, len(replicas))][0]
+
+
+@pytest.mark.usefixtures("one_group_on_its_own_listener")
+def test_lockout_of_one_group_stops_at_the_first_broker_and_the_roll_resumes(
+    kraft_lab: KraftLab,
+) -> None:
+    """After its restart, a broker advertises a wrong port to one consumer group. The producers are
+    not affected."""
+    # Without its coordinator, the group would stop everywhere. The quorum leader is always last.
+    later_ids = (preferred_coordinator(kraft_lab, "billing"), kraft_lab.quorum_leader())
+    hosts = sorted(kraft_lab.hosts, key=lambda host: host.id in later_ids)
+    order = ",".join(str(host.id) for host in hosts)
+    arguments = ("-t", "lab", "--no-confirm", "--watch-clients", "--unhealthy-time-limit", "60")
+
+    with misconfigured(kraft_lab, {host: wrong_advertised_port(host) for host in hosts}):
+        held = kraft_lab.run(*arguments, "--broker-ids", order, timeout=ROLL_TIMEOUT)
+        print(held.output)
+        assert held.exit_code == ExitCode.ENDED_EARLY
+        assert held.code == STALLED
+        assert "commits of consumer group billing stopped" in held.output
+        assert kraft_lab.observer.nodes_with_new_pid() == [hosts[0].id]
+
+        stop_command = re.search(r"1\. Stop it \(`(.*?)`\)", held.output)[1]
+        assert run_printed_command(stop_command, kraft_lab.env).exit_code == 0
+
+    # Leaving `misconfigured` restored the files and started the broker, which are steps 2 and 3.
+    resume_arguments = shlex.split(held.commands[-1])
+    resume_arguments = resume_arguments[resume_arguments.index("-t") :]
+    resumed = kraft_lab.run(*resume_arguments, timeout=2 * ROLL_TIMEOUT)
+
+    print(resumed.output)
+    assert resumed.exit_code == 0
+    assert "has resumed" in resumed.output
     assert kraft_lab.observer.nodes_with_new_pid() == [1, 2, 3]

@@ -15,7 +15,7 @@ from kafka_rolling_restart.roll.preflight import preflight
 from tests.bench import holds
 from tests.simulation.busy import BROKER, MIX, WORLDS
 from tests.simulation.schedule import BackgroundLoad, Signal
-from tests.simulation.workloads import lagging
+from tests.simulation.workloads import commit_only_if, lagging, make_sink
 from tests.simulation.world import World
 from tests.support.worlds.single_restart import raising
 
@@ -186,6 +186,61 @@ def test_lagging_consumer_group_causes_no_hold_and_no_warning():
 
     assert world.run().exit_code == 0
     assert world.console.errors == []
+
+
+def world_with_one_locked_out_group(cluster_kind, **overrides):
+    """The group "shipping" cannot fetch from a restarted broker, but reaches its coordinator."""
+    world = make_world(cluster_kind, **overrides)
+    commit_only_if(
+        world.clients.groups["shipping"], lambda log, _second: not was_restarted(world, log.leader)
+    )
+    return world
+
+
+@each_cluster_kind
+def test_lockout_of_one_group_stops_at_the_first_broker_and_is_recorded(cluster_kind):
+    world = world_with_one_locked_out_group(cluster_kind)
+
+    exit_code, output = world.run_quietly()
+
+    assert exit_code == ExitStatus.ENDED_EARLY
+    assert world.ending.code == CLIENTS_STALLED
+    assert "--ignore-clients=shipping" in output
+    assert world.stopped_ids == [1]
+    (lockout,) = read(world.registry.read_marker())
+    assert lockout.groups == ("shipping",)
+
+
+@pytest.mark.parametrize(("after_stop_s", "is_recorded"), [(105.0, False), (135.0, True)])
+def test_signal_records_the_pause_of_one_group_only_if_it_outlasts_a_rebalance(
+    after_stop_s, is_recorded
+):
+    """Broker 1 is elected about 65 s after its stop."""
+    signal = Signal(after_stop=1, delay_s=after_stop_s)
+    world = world_with_one_locked_out_group("KRaft", signals=(signal,))
+
+    assert world.run().exit_code == 143
+    assert not world.roll.clients.holds
+    assert bool(read(world.registry.read_marker())) == is_recorded
+
+
+def test_sinks_that_commit_only_full_files_do_not_hold_the_roll():
+    """Broker 1 leads the slowest partition of "events", so its files take the longest to fill. For
+    one of the sinks, the last commit there falls just before the stop."""
+    world = make_world("KRaft", plan_size=1)
+    logs = world.clients.add_topic("events", partitions=4)
+
+    def work(_second):
+        for log in logs:
+            log.end += 10 if log.replicas[0] == 1 else 200
+
+    world.clients.add_producer(SimpleNamespace(work=work))
+    for records_per_file in (1000, 1050, 1100):
+        group = world.clients.add_group(f"sink-{records_per_file}", topic="events", commit_s=5)
+        make_sink(group, records_per_file)
+
+    assert world.run().exit_code == 0
+    assert not has_reported(world, CLIENTS_STALLED)
 
 
 def test_a_few_records_on_the_restarted_leader_are_treated_as_resumed_traffic():

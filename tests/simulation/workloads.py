@@ -118,6 +118,27 @@ def lagging(group, logs):
     return work
 
 
+def commit_only_if(group, may_commit):
+    """Let a group's offset on a partition move only if ``may_commit(log, second)``."""
+    original_work = group.work
+
+    def work(second):
+        kept = {
+            log.id: group.committed[log.id] for log in group._logs if not may_commit(log, second)
+        }
+        original_work(second)
+        group.committed = {**group.committed, **kept}
+
+    group.work = work
+
+
+def make_sink(group, records_per_file):
+    """Let a group commit a partition only when its file is full, as Connect's S3 sink does."""
+    commit_only_if(
+        group, lambda log, _second: log.end - group.committed[log.id] >= records_per_file
+    )
+
+
 def add_mixed_workload(clients, seed):
     """Replace the default applications with random ones, which depend only on the seed."""
     random = Random(seed)

@@ -25,6 +25,11 @@ MIN_BASELINE_INTERVALS = 3
 # A group is steady if it committed at least twice in this period, with no longer silence than this.
 COMMITS_BASELINE_S = 300.0
 MAX_USUAL_SILENCE_S = 70.0
+# A group is regular if, in this period, none of its steady partitions had lag without a commit for
+# longer than this. That includes Kafka Streams, which commits every 30 s. It excludes a sink that
+# commits a partition only when its file is full.
+REGULAR_BASELINE_S = 100.0
+MAX_REGULAR_SILENCE_S = 35.0
 # Less than this share of a partition's usual rate is not treated as writes. The transaction
 # coordinator still writes abort markers when the producers are locked out.
 MIN_SHARE_OF_USUAL_RATE = 0.1
@@ -127,6 +132,8 @@ class GroupHistory:
     def __init__(self) -> None:
         self.read_at: float | None = None
         self.usual_silence_s: float | None = None  # None unless it is steady
+        self.is_regular = False
+        self._regular_s: dict[PartitionId, float] = {}  # for how long it was seen to be so on each
         self.consumed: set[PartitionId] = set()  # those that it was keeping up with
         self.active_at: dict[PartitionId, float] = {}  # see `GroupTraffic`
         self._committed: dict[PartitionId, int] = {}
@@ -137,6 +144,7 @@ class GroupHistory:
         self, committed: Mapping[PartitionId, int], ends: Mapping[PartitionId, LogEnd], now: float
     ) -> bool:
         """Record a read. Return whether an offset was rewound."""
+        self._track_regularity(committed, now)
         moved = 0
         is_rewound = False
         for partition, offset in committed.items():
@@ -157,6 +165,16 @@ class GroupHistory:
         self.read_at = now
         return is_rewound
 
+    def _track_regularity(self, partitions: Collection[PartitionId], now: float) -> None:
+        # A long time between two reads, as during a task, shows neither regularity nor a pause.
+        if self.read_at is None or now - self.read_at > MAX_REGULAR_SILENCE_S:
+            return
+        self._regular_s = {
+            partition: self._regular_s.get(partition, 0.0) + now - self.read_at
+            for partition in self.active_at.keys() & partitions
+            if now - self.active_at[partition] <= MAX_REGULAR_SILENCE_S
+        }
+
     def renew_baseline(self, partitions: Mapping[PartitionId, PartitionHistory]) -> None:
         self.usual_silence_s = None
         commits = [interval for interval in self._intervals if interval.records]
@@ -175,6 +193,13 @@ class GroupHistory:
             is_recent = self.committed_at.get(partition, 0.0) >= commits[-2].ended
             if is_recent and lag <= history.usual_rate * MAX_LAG_S:
                 self.consumed.add(partition)
+        # Kafka also keeps a group's offsets for topics that it no longer reads.
+        topics = {partition.topic for partition in self.consumed}
+        self.is_regular = all(
+            self._regular_s.get(partition, 0.0) >= REGULAR_BASELINE_S
+            for partition in self._committed.keys() & partitions.keys()
+            if partition.topic in topics and partitions[partition].usual_rate
+        )
 
 
 class TrafficHistory:
@@ -254,7 +279,11 @@ class TrafficHistory:
                     partitions[partition]: group.active_at[partition]
                     for partition in group.consumed & partitions.keys()
                 }
-                groups.append(GroupTraffic(name, group.usual_silence_s, group.read_at, active_at))
+                groups.append(
+                    GroupTraffic(
+                        name, group.usual_silence_s, group.read_at, active_at, group.is_regular
+                    )
+                )
         return Traffic(list(partitions.values()), groups, self._restarted)
 
     def _partition_traffic(

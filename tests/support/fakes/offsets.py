@@ -63,6 +63,8 @@ class Group(StrictAttributes):
     topic: str
     every_s: int = 5
     runs: object = always
+    # Maps a partition number to a function like ``runs``, which applies to that partition alone.
+    partition_runs: dict = field(default_factory=dict)
     is_denied: bool = False
     committed: dict = field(default_factory=dict)
 
@@ -70,7 +72,8 @@ class Group(StrictAttributes):
         if self.runs(cluster.now) and cluster.now % self.every_s == 0:
             for number in range(cluster.topics[self.topic]):
                 partition = PartitionId(self.topic, number)
-                if cluster.serves(partition):
+                runs = self.partition_runs.get(number, always)
+                if cluster.serves(partition) and runs(cluster.now):
                     self.committed[partition] = cluster.ends[partition]
 
 

@@ -27,7 +27,14 @@ class ClientWatchHarness:
     """
 
     def __init__(
-        self, producers, groups=(), topics=PARTITION_COUNTS, ignored=(), brokers=3, batch_size=1
+        self,
+        producers,
+        groups=(),
+        topics=PARTITION_COUNTS,
+        ignored=(),
+        brokers=3,
+        batch_size=1,
+        first_check_at=0,
     ):
         self.batch_size = batch_size
         self.cluster = FakeOffsets(topics, producers, groups, brokers)
@@ -38,6 +45,7 @@ class ClientWatchHarness:
         self.restarted = []
         self.alert_times = {}  # maps (HOLD or WARNING, broker id) to when it was first raised
         self.rewound_groups = []
+        self.run_until(first_check_at)
         self.check_until(time_s=STOP_AT)
         self.baseline = self.watch.renew_baseline()
 
@@ -241,6 +249,89 @@ def test_consumer_lockout_holds_until_the_groups_commit_again(every_s):
     harness.cluster.locking_out.clear()
     harness.check_until(time_s=470)
     assert harness.holds == []
+
+
+def harness_with_one_group(rate=5, first_check_at=0, **group_options):
+    """The group "billing" reads "orders", of which broker 1 leads partitions 0 and 3."""
+    return ClientWatchHarness(
+        [Keyed("orders", rate=rate, is_locked_out=False)],
+        [Group("billing", "orders", **group_options)],
+        first_check_at=first_check_at,
+    )
+
+
+@pytest.mark.parametrize("every_s", [5, 30], ids=["default interval", "Kafka Streams"])
+def test_one_locked_out_group_holds_until_it_commits_there_again(every_s):
+    harness = harness_with_one_group(every_s=every_s)
+    harness.restart(broker_id=1, locks_out_clients=True)
+    assert harness.holds == [(("billing",), 1)]
+
+    harness.cluster.locking_out.clear()
+    harness.check_until(time_s=harness.cluster.now + 30)
+    assert harness.holds == []
+
+
+def test_health_checks_continue_until_one_group_has_missed_500_records():
+    """The group misses 2 records a second, so that takes 250 s."""
+    harness = harness_with_one_group(rate=1)
+    harness.restart(broker_id=1, locks_out_clients=True, wait_s=240)
+    assert harness.watch.undecided_stalls
+    assert not harness.holds
+
+    harness.check_until(time_s=ELECTED_AT + 260)
+    assert harness.holds == [(("billing",), 1)]
+
+
+def test_slow_task_before_the_stop_does_not_hide_the_lockout_of_one_group():
+    """No offsets are read during the task. One more health check then renews the baseline."""
+    harness = harness_with_one_group()
+    harness.run_until(STOP_AT + 60)
+    harness.check_until(time_s=STOP_AT + 60)
+    harness.watch.renew_baseline()
+    harness.restart(broker_id=1, locks_out_clients=True)
+
+    assert harness.holds == [(("billing",), 1)]
+
+
+def test_offsets_of_a_former_topic_do_not_hide_the_lockout_of_one_group():
+    group = Group("billing", "orders", committed={PartitionId("clicks", number=1): 0})
+    harness = ClientWatchHarness(unaffected_producers("orders", "clicks"), [group])
+    harness.restart(broker_id=1, locks_out_clients=True)
+
+    assert harness.holds == [(("billing",), 1)]
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        pytest.param({"partition_runs": {1: active_until(ELECTED_AT)}}, id="also on broker 2"),
+        pytest.param({"runs": active_until(ELECTED_AT + 30)}, id="then ends everywhere"),
+        pytest.param({"partition_runs": {0: paused(20, 40)}}, id="had paused there before"),
+        pytest.param({"partition_runs": {1: active_until(60)}}, id="had paused elsewhere"),
+        pytest.param({"first_check_at": 30}, id="short baseline"),
+    ],
+)
+def test_group_that_stops_on_the_restarted_broker_only_warns_if_evidence_is_missing(options):
+    """In each case, the offsets could as well be those of a stuck member, a job or a sink."""
+    harness = harness_with_one_group(**options)
+    harness.restart(broker_id=1, locks_out_clients=True)
+
+    assert harness.alerts == {(WARNING, 1)}
+    assert not harness.watch.undecided_stalls
+
+
+def test_group_that_has_nothing_to_read_elsewhere_only_warns():
+    """A job ends just after the writes on the other brokers. It has no lag there, but that does
+    not show that it still runs."""
+    producers = [
+        Keyed("orders", numbers=(0, 3)),
+        Keyed("orders", numbers=(1, 2, 4, 5), runs=active_until(ELECTED_AT - 10)),
+    ]
+    job = Group("billing", "orders", runs=active_until(ELECTED_AT))
+    harness = ClientWatchHarness(producers, [job])
+    harness.restart(broker_id=1)
+
+    assert harness.alerts == {(WARNING, 1)}
 
 
 def test_groups_that_hang_after_the_restart_hold_the_roll():
