@@ -15,7 +15,7 @@ from kafka_rolling_restart.roll.preflight import preflight
 from tests.bench import holds
 from tests.simulation.busy import BROKER, MIX, WORLDS
 from tests.simulation.schedule import BackgroundLoad, Signal
-from tests.simulation.workloads import commit_only_if, lagging, make_sink
+from tests.simulation.workloads import commit_only_if, lagging
 from tests.simulation.world import World
 from tests.support.worlds.single_restart import raising
 
@@ -222,25 +222,6 @@ def test_signal_records_the_pause_of_one_group_only_if_it_outlasts_a_rebalance(
     assert world.run().exit_code == 143
     assert not world.roll.clients.holds
     assert bool(read(world.registry.read_marker())) == is_recorded
-
-
-def test_sinks_that_commit_only_full_files_do_not_hold_the_roll():
-    """Broker 1 leads the slowest partition of "events", so its files take the longest to fill. For
-    one of the sinks, the last commit there falls just before the stop."""
-    world = make_world("KRaft", plan_size=1)
-    logs = world.clients.add_topic("events", partitions=4)
-
-    def work(_second):
-        for log in logs:
-            log.end += 10 if log.replicas[0] == 1 else 200
-
-    world.clients.add_producer(SimpleNamespace(work=work))
-    for records_per_file in (1000, 1050, 1100):
-        group = world.clients.add_group(f"sink-{records_per_file}", topic="events", commit_s=5)
-        make_sink(group, records_per_file)
-
-    assert world.run().exit_code == 0
-    assert not has_reported(world, CLIENTS_STALLED)
 
 
 def test_a_few_records_on_the_restarted_leader_are_treated_as_resumed_traffic():

@@ -132,13 +132,6 @@ def commit_only_if(group, may_commit):
     group.work = work
 
 
-def make_sink(group, records_per_file):
-    """Let a group commit a partition only when its file is full, as Connect's S3 sink does."""
-    commit_only_if(
-        group, lambda log, _second: log.end - group.committed[log.id] >= records_per_file
-    )
-
-
 def add_mixed_workload(clients, seed):
     """Replace the default applications with random ones, which depend only on the seed."""
     random = Random(seed)

@@ -304,7 +304,6 @@ def test_offsets_of_a_former_topic_do_not_hide_the_lockout_of_one_group():
 @pytest.mark.parametrize(
     "options",
     [
-        pytest.param({"partition_runs": {1: active_until(ELECTED_AT)}}, id="also on broker 2"),
         pytest.param({"runs": active_until(ELECTED_AT + 30)}, id="then ends everywhere"),
         pytest.param({"partition_runs": {0: paused(20, 40)}}, id="had paused there before"),
         pytest.param({"partition_runs": {1: active_until(60)}}, id="had paused elsewhere"),
@@ -318,6 +317,31 @@ def test_group_that_stops_on_the_restarted_broker_only_warns_if_evidence_is_miss
 
     assert harness.alerts == {(WARNING, 1)}
     assert not harness.watch.undecided_stalls
+
+
+def when_file_is_full(now):
+    return now % 300 == STOP_AT - 5
+
+
+@pytest.mark.parametrize(
+    "partition_runs",
+    [
+        pytest.param(dict.fromkeys([0, 3], when_file_is_full), id="sink"),
+        pytest.param(dict.fromkeys([0, 1, 3], active_until(ELECTED_AT)), id="stuck member"),
+        pytest.param(dict.fromkeys(range(6), active_until(ELECTED_AT)), id="job that ends"),
+    ],
+)
+def test_one_group_that_pauses_for_its_own_reasons_does_not_hold_a_good_roll(partition_runs):
+    """The sink takes 5 minutes to fill the files for broker 1's partitions, and seconds for the
+    others. The stuck member also has a partition on broker 2."""
+    committed = {PartitionId("orders", number): 0 for number in range(6)}
+    harness = harness_with_one_group(partition_runs=partition_runs, committed=committed)
+    for broker_id in (1, 2, 3):
+        harness.restart(broker_id=broker_id)
+        assert not harness.watch.undecided_stalls
+        harness.watch.renew_baseline()
+
+    assert harness.alerts == {(WARNING, 1)}
 
 
 def test_group_that_has_nothing_to_read_elsewhere_only_warns():
