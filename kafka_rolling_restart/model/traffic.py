@@ -59,7 +59,8 @@ class GroupTraffic:
     """A consumer group that committed steadily before the last stop."""
 
     name: str
-    usual_silence_s: float  # the longest time that it was seen not to commit
+    # The longest time that it was seen not to commit: on any one partition if it is regular.
+    usual_silence_s: float
     read_at: float  # when its offsets were last read
     # For each partition that it was keeping up with: when its committed offset last moved, or was
     # at the end of the partition.

@@ -184,7 +184,7 @@ class ClientChecks:
         self._roll = roll
         self._clients = clients
         self._undecided_since = math.inf
-        self._recorded: set[int] = set()  # brokers whose stalls this wait has put into the marker
+        self._recorded: dict[int, Stall] = {}  # what this wait has put into the marker, by broker
 
     def judge(self, verdict: Verdict, completes_streak: bool) -> Verdict:
         """Return the verdict of a health check, made unhealthy by any stall that points at a
@@ -252,11 +252,12 @@ class ClientChecks:
         """Record a hold at once, because the operator may not wait for the end of this run."""
         marker = self._roll.marker
         holds = self._clients.holds
-        for broker_id in holds.keys() - self._recorded:
-            marker.add_lockout(self._roll.brokers[broker_id], holds[broker_id])
-        for broker_id in self._recorded - holds.keys():
+        for broker_id, stall in holds.items():
+            if stall != self._recorded.get(broker_id):
+                marker.add_lockout(self._roll.brokers[broker_id], stall)
+        for broker_id in self._recorded.keys() - holds.keys():
             marker.remove_lockout(broker_id)
-        self._recorded = set(holds)
+        self._recorded = dict(holds)
         if holds:
             marker.store()  # again, if the last write has failed
 

@@ -32,7 +32,8 @@ MIN_EVEN_SHARE = 0.75
 # Clients find a new leader within about 10 s. A group also needs up to 45 s for a rebalance.
 WRITES_QUIET_S = 30.0
 GROUP_QUIET_S = 75.0
-# A single group is undecided only after this long, so that Ctrl-C does not record a rebalance.
+# A single group is undecided only once it is silent for this much longer than usual, so that Ctrl-C
+# does not record a rebalance.
 MIN_SINGLE_GROUP_QUIET_S = 45.0
 MIN_QUIET_INTERVALS = 2  # with a long --check-interval, one may fall between two writes
 # A batch job that ends does not finish all its partitions in the same interval.
@@ -138,7 +139,8 @@ def _has_missed_records(broker_id: int, group: GroupTraffic, since: float, ahead
     takeovers = [partition.takeover.at for partition in own if partition.takeover]
     silent_s = group.read_at - max(since, *takeovers)
     missed_records = (silent_s + ahead_s) * sum(partition.usual_rate for partition in own)
-    return silent_s >= MIN_SINGLE_GROUP_QUIET_S and missed_records >= MISSED_RECORDS
+    outlasts_rebalance = silent_s >= group.usual_silence_s + MIN_SINGLE_GROUP_QUIET_S
+    return outlasts_rebalance and missed_records >= MISSED_RECORDS
 
 
 def _commits_everywhere_else(broker_id: int, group: GroupTraffic, since: float) -> bool:

@@ -188,12 +188,14 @@ def test_lagging_consumer_group_causes_no_hold_and_no_warning():
     assert world.console.errors == []
 
 
+def is_leader_not_restarted(world):
+    return lambda log, _second: not was_restarted(world, log.leader)
+
+
 def world_with_one_locked_out_group(cluster_kind, **overrides):
     """The group "shipping" cannot fetch from a restarted broker, but reaches its coordinator."""
     world = make_world(cluster_kind, **overrides)
-    commit_only_if(
-        world.clients.groups["shipping"], lambda log, _second: not was_restarted(world, log.leader)
-    )
+    commit_only_if(world.clients.groups["shipping"], is_leader_not_restarted(world))
     return world
 
 
@@ -209,6 +211,28 @@ def test_lockout_of_one_group_stops_at_the_first_broker_and_is_recorded(cluster_
     assert world.stopped_ids == [1]
     (lockout,) = read(world.registry.read_marker())
     assert lockout.groups == ("shipping",)
+
+
+def test_hold_for_one_group_is_extended_to_groups_that_commit_less_often():
+    world = world_with_one_locked_out_group("KRaft", check_count=18)
+    for name in ("reports", "search"):
+        group = world.clients.add_group(name, topic="orders", commit_s=60)
+        commit_only_if(group, is_leader_not_restarted(world))
+
+    assert_stalled(world, world.run())
+
+    assert "consumer group shipping stopped" in world.console.errors[0]
+    (lockout,) = read(world.registry.read_marker())
+    assert lockout.groups == ("reports", "search", "shipping")
+
+
+@pytest.mark.parametrize("interval_s", [12.0, 20.0])
+def test_lockout_of_kafka_streams_is_found_with_other_check_intervals(interval_s):
+    world = make_world("KRaft", check_interval_s=interval_s, plan_size=1)
+    group = world.clients.add_group("streams", topic="orders", commit_s=30)
+    commit_only_if(group, is_leader_not_restarted(world))
+
+    assert_stalled(world, world.run())
 
 
 @pytest.mark.parametrize(("after_stop_s", "is_recorded"), [(105.0, False), (135.0, True)])

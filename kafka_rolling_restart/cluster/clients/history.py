@@ -1,5 +1,6 @@
 """What the offsets have shown so far: the baseline from before the last stop, and what followed."""
 
+import math
 from collections import defaultdict, deque
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
@@ -128,23 +129,47 @@ class PartitionHistory:
             self.usual_rate = sum(interval.records for interval in self.intervals) / seconds
 
 
+class PartitionSilences:
+    """For how long a group had had lag without a commit on each partition, at the recent reads."""
+
+    def __init__(self) -> None:
+        self._intervals_s: deque[float] = deque()  # the time before each read
+        self._reads: deque[Mapping[PartitionId, float]] = deque()
+
+    def add(self, interval_s: float, silences: Mapping[PartitionId, float]) -> None:
+        if interval_s > MAX_REGULAR_SILENCE_S:  # as during a task; a pause would not have shown
+            return
+        self._intervals_s.append(interval_s)
+        self._reads.append(silences)
+        while sum(self._intervals_s) - self._intervals_s[0] >= REGULAR_BASELINE_S:
+            self._intervals_s.popleft()
+            self._reads.popleft()
+
+    def longest(self, partitions: Collection[PartitionId]) -> float:
+        """Return the longest silence (s), or infinity unless all were watched for long enough."""
+        if sum(self._intervals_s) < REGULAR_BASELINE_S or not partitions:
+            return math.inf
+        return max(
+            read.get(partition, math.inf) for read in self._reads for partition in partitions
+        )
+
+
 class GroupHistory:
     def __init__(self) -> None:
         self.read_at: float | None = None
         self.usual_silence_s: float | None = None  # None unless it is steady
         self.is_regular = False
-        self._regular_s: dict[PartitionId, float] = {}  # for how long it was seen to be so on each
         self.consumed: set[PartitionId] = set()  # those that it was keeping up with
         self.active_at: dict[PartitionId, float] = {}  # see `GroupTraffic`
         self._committed: dict[PartitionId, int] = {}
         self.committed_at: dict[PartitionId, float] = {}  # when each offset last moved
         self._intervals = Intervals(COMMITS_BASELINE_S)
+        self._silences = PartitionSilences()
 
     def add(
         self, committed: Mapping[PartitionId, int], ends: Mapping[PartitionId, LogEnd], now: float
     ) -> bool:
         """Record a read. Return whether an offset was rewound."""
-        self._track_regularity(committed, now)
         moved = 0
         is_rewound = False
         for partition, offset in committed.items():
@@ -160,20 +185,12 @@ class GroupHistory:
                 self.active_at[partition] = now
         if self.read_at is not None:
             self._intervals.add(Interval(self.read_at, now, moved))
+            silences = {partition: now - self.active_at[partition] for partition in committed}
+            self._silences.add(now - self.read_at, silences)
         self._committed = dict(committed)
         self.consumed &= committed.keys()  # the others' offsets were deleted, or left the sample
         self.read_at = now
         return is_rewound
-
-    def _track_regularity(self, partitions: Collection[PartitionId], now: float) -> None:
-        # A long time between two reads, as during a task, shows neither regularity nor a pause.
-        if self.read_at is None or now - self.read_at > MAX_REGULAR_SILENCE_S:
-            return
-        self._regular_s = {
-            partition: self._regular_s.get(partition, 0.0) + now - self.read_at
-            for partition in self.active_at.keys() & partitions
-            if now - self.active_at[partition] <= MAX_REGULAR_SILENCE_S
-        }
 
     def renew_baseline(self, partitions: Mapping[PartitionId, PartitionHistory]) -> None:
         self.usual_silence_s = None
@@ -185,21 +202,34 @@ class GroupHistory:
         has_stopped = last.began - commits[-1].ended > silence_s + 1.0
         if silence_s > MAX_USUAL_SILENCE_S or has_stopped:
             return
+        steady = self._steady_partitions(partitions)
+        partition_silence_s = self._silences.longest(steady)
+        self.is_regular = partition_silence_s <= MAX_REGULAR_SILENCE_S
+        active = {
+            partition for partition, at in self.committed_at.items() if at >= commits[-2].ended
+        }
+        if self.is_regular:
+            # If its members commit at different moments, a partition waits longer than the group.
+            silence_s = max(silence_s, partition_silence_s)
+            active |= steady
         self.usual_silence_s = silence_s
         self.consumed = set()
         for partition in self._committed.keys() & partitions.keys():
             history = partitions[partition]
             lag = history.end.offset - self._committed[partition]
-            is_recent = self.committed_at.get(partition, 0.0) >= commits[-2].ended
-            if is_recent and lag <= history.usual_rate * MAX_LAG_S:
+            if partition in active and lag <= history.usual_rate * MAX_LAG_S:
                 self.consumed.add(partition)
+
+    def _steady_partitions(
+        self, partitions: Mapping[PartitionId, PartitionHistory]
+    ) -> set[PartitionId]:
         # Kafka also keeps a group's offsets for topics that it no longer reads.
-        topics = {partition.topic for partition in self.consumed}
-        self.is_regular = all(
-            self._regular_s.get(partition, 0.0) >= REGULAR_BASELINE_S
+        topics = {partition.topic for partition in self.committed_at}
+        return {
+            partition
             for partition in self._committed.keys() & partitions.keys()
             if partition.topic in topics and partitions[partition].usual_rate
-        )
+        }
 
 
 class TrafficHistory:

@@ -103,7 +103,10 @@ class ClientWatch:
         self.weak_stalls = [stall for stall in stalls if not stall.holds]
         for stall in stalls:
             if stall.holds:
-                self.holds.setdefault(stall.broker_id, stall)
+                held = self.holds.setdefault(stall.broker_id, stall)
+                # Groups that commit less often are found later than the one that began the hold.
+                if not held.topics and set(held.groups) < set(stall.names):
+                    self.holds[stall.broker_id] = stall
 
     @property
     def undecided_stalls(self) -> list[Stall]:

@@ -271,6 +271,21 @@ def test_one_locked_out_group_holds_until_it_commits_there_again(every_s):
     assert harness.holds == []
 
 
+@pytest.mark.parametrize("phase_s", [0, 10, 20])
+def test_lockout_is_found_if_the_members_of_one_group_commit_at_different_moments(phase_s):
+    """Three members commit every 30 s, 10 s apart, as the threads of Kafka Streams may."""
+
+    def commit_times(number):
+        return lambda now: (now + phase_s + 10 * number) % 30 == 0
+
+    harness = harness_with_one_group(
+        partition_runs={number: commit_times(number) for number in range(6)}
+    )
+    harness.restart(broker_id=1, locks_out_clients=True)
+
+    assert harness.holds == [(("billing",), 1)]
+
+
 def test_health_checks_continue_until_one_group_has_missed_500_records():
     """The group misses 2 records a second, so that takes 250 s."""
     harness = harness_with_one_group(rate=1)
@@ -280,6 +295,16 @@ def test_health_checks_continue_until_one_group_has_missed_500_records():
 
     harness.check_until(time_s=ELECTED_AT + 260)
     assert harness.holds == [(("billing",), 1)]
+
+
+def test_rebalance_on_top_of_the_usual_pause_of_one_group_is_not_undecided():
+    """The group commits every 30 s, and misses one commit on broker 1 after the election. Ctrl-C
+    would record an undecided stall as a lockout."""
+    rebalance = paused(start_s=ELECTED_AT, duration_s=45)
+    harness = harness_with_one_group(every_s=30, partition_runs={0: rebalance, 3: rebalance})
+    harness.restart(broker_id=1, wait_s=60)
+
+    assert not harness.watch.undecided_stalls
 
 
 def test_slow_task_before_the_stop_does_not_hide_the_lockout_of_one_group():
