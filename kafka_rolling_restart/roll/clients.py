@@ -162,7 +162,7 @@ def end_run(roll: Roll) -> None:
 def _record_undecided_stalls(roll: Roll, clients: ClientWatch) -> list[Broker]:
     """Record the traffic that has paused, because a later run cannot know that it used to be
     steady. Return its brokers, even if the pause is too short for a record."""
-    stalls = [stall for stall in clients.undecided_stalls if stall.broker_id not in clients.holds]
+    stalls = [stall for stall in clients.recordable_stalls if stall.broker_id not in clients.holds]
     for stall in stalls:
         # the read that first saw the new leader cannot have seen any writes through it
         if roll.clock.now() - stall.since < FIND_LEADER_S or clients.began_read_at <= stall.since:

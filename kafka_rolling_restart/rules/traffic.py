@@ -32,9 +32,6 @@ MIN_EVEN_SHARE = 0.75
 # Clients find a new leader within about 10 s. A group also needs up to 45 s for a rebalance.
 WRITES_QUIET_S = 30.0
 GROUP_QUIET_S = 75.0
-# A single group is undecided only once it is silent for this much longer than usual, so that Ctrl-C
-# does not record a rebalance.
-MIN_SINGLE_GROUP_QUIET_S = 45.0
 MIN_QUIET_INTERVALS = 2  # with a long --check-interval, one may fall between two writes
 # A batch job that ends does not finish all its partitions in the same interval.
 WRITTEN_ELSEWHERE_AFTER_S = 15.0
@@ -57,9 +54,10 @@ class _SilentTopic(NamedTuple):
     topic counts only together with one that has no such explanation."""
 
 
-def find_stalls(traffic: Traffic, ahead_s: float = 0.0) -> list[Stall]:
+def find_stalls(traffic: Traffic, ahead_s: float = 0.0, rebalance_s: float = 0.0) -> list[Stall]:
     """Return the traffic that has stopped on each restarted broker. With ``ahead_s``, return what
-    would be found if the present silence lasted for so much longer."""
+    would be found if the present silence lasted for so much longer. For rule 2, a group must
+    already be silent for ``rebalance_s`` longer than usual."""
     partitions_of: dict[str, list[PartitionTraffic]] = {}
     for partition in traffic.partitions:
         partitions_of.setdefault(partition.id.topic, []).append(partition)
@@ -72,7 +70,7 @@ def find_stalls(traffic: Traffic, ahead_s: float = 0.0) -> list[Stall]:
     unexplained_groups = list(traffic.groups)
     stalls = []
     for broker_id in traffic.restarted:
-        if stall := _stall_on(broker_id, steady, unexplained_groups, ahead_s):
+        if stall := _stall_on(broker_id, steady, unexplained_groups, ahead_s, rebalance_s):
             stalls.append(stall)
             unexplained_groups = [
                 group for group in unexplained_groups if group.name not in stall.groups
@@ -85,6 +83,7 @@ def _stall_on(
     steady: Mapping[str, Sequence[PartitionTraffic]],
     groups: Sequence[GroupTraffic],
     ahead_s: float,
+    rebalance_s: float,
 ) -> Stall | None:
     its_topics = [name for name in steady if _steady_on(broker_id, steady[name])]
     silences = (_find_silence(broker_id, steady[name], ahead_s) for name in its_topics)
@@ -96,7 +95,7 @@ def _stall_on(
         if (since := _stopped_since(broker_id, group, ahead_s)) is not None
     }
     holding_topics = _holding_topics(silent, its_topics, is_only_topic=len(steady) == 1)
-    holding_groups = _holding_groups(broker_id, stopped, its_groups, ahead_s)
+    holding_groups = _holding_groups(broker_id, stopped, its_groups, ahead_s, rebalance_s)
     # Only the evidence for a hold is named: the hold lasts until that traffic has resumed.
     if holding_topics or holding_groups:
         return _make_stall(broker_id, holding_topics, holding_groups, holds=True)
@@ -119,7 +118,11 @@ def _holding_topics(
 
 
 def _holding_groups(
-    broker_id: int, stopped: Mapping[str, float], its_groups: Sequence[GroupTraffic], ahead_s: float
+    broker_id: int,
+    stopped: Mapping[str, float],
+    its_groups: Sequence[GroupTraffic],
+    ahead_s: float,
+    rebalance_s: float,
 ) -> Mapping[str, float]:
     """Return the stopped groups that hold the roll: all by rule 1, or some by rule 2."""
     if _is_share(stopped, its_groups, MIN_SHARE_OF_GROUPS):
@@ -129,17 +132,19 @@ def _holding_groups(
         for group in its_groups
         if group.name in stopped
         and group.is_regular
-        and _has_missed_records(broker_id, group, stopped[group.name], ahead_s)
+        and _has_missed_records(broker_id, group, stopped[group.name], ahead_s, rebalance_s)
         and _commits_everywhere_else(broker_id, group, stopped[group.name])
     }
 
 
-def _has_missed_records(broker_id: int, group: GroupTraffic, since: float, ahead_s: float) -> bool:
+def _has_missed_records(
+    broker_id: int, group: GroupTraffic, since: float, ahead_s: float, rebalance_s: float
+) -> bool:
     own = _steady_on(broker_id, group.active_at)
     takeovers = [partition.takeover.at for partition in own if partition.takeover]
     silent_s = group.read_at - max(since, *takeovers)
     missed_records = (silent_s + ahead_s) * sum(partition.usual_rate for partition in own)
-    outlasts_rebalance = silent_s >= group.usual_silence_s + MIN_SINGLE_GROUP_QUIET_S
+    outlasts_rebalance = silent_s >= group.usual_silence_s + rebalance_s
     return outlasts_rebalance and missed_records >= MISSED_RECORDS
 
 

@@ -26,9 +26,9 @@ MIN_BASELINE_INTERVALS = 3
 # A group is steady if it committed at least twice in this period, with no longer silence than this.
 COMMITS_BASELINE_S = 300.0
 MAX_USUAL_SILENCE_S = 70.0
-# A group is regular if, in this period, none of its steady partitions had lag without a commit for
-# longer than this. That includes Kafka Streams, which commits every 30 s. It excludes a sink that
-# commits a partition only when its file is full.
+# A group is regular if, in this period, none of its steady partitions was seen to have lag without
+# a commit for longer than this. That includes Kafka Streams, which commits every 30 s. It excludes
+# a sink that commits a partition only when its file is full.
 REGULAR_BASELINE_S = 100.0
 MAX_REGULAR_SILENCE_S = 35.0
 # Less than this share of a partition's usual rate is not treated as writes. The transaction
@@ -130,7 +130,7 @@ class PartitionHistory:
 
 
 class PartitionSilences:
-    """For how long a group had had lag without a commit on each partition, at the recent reads."""
+    """The time that each partition of a group had lagged without a commit, at the recent reads."""
 
     def __init__(self) -> None:
         self._intervals_s: deque[float] = deque()  # the time before each read

@@ -13,6 +13,7 @@ from kafka_rolling_restart.rules.traffic import find_stalls
 
 MIN_READ_INTERVAL_S = 2.0
 MAX_UNDECIDED_S = 180.0  # for which the last check of a streak waits for paused traffic
+REBALANCE_S = 45.0  # a consumer's default session.timeout.ms
 MAX_FOCUS = 4  # of the last restarted brokers, and as many of the next ones
 
 
@@ -104,7 +105,7 @@ class ClientWatch:
         for stall in stalls:
             if stall.holds:
                 held = self.holds.setdefault(stall.broker_id, stall)
-                # Groups that commit less often are found later than the one that began the hold.
+                # Slower groups and topics are found later than the group that began the hold.
                 if not held.topics and set(held.groups) < set(stall.names):
                     self.holds[stall.broker_id] = stall
 
@@ -112,6 +113,13 @@ class ClientWatch:
     def undecided_stalls(self) -> list[Stall]:
         """The traffic that has paused since a restart, and will hold the roll if it stays away."""
         return [stall for stall in find_stalls(self._traffic, MAX_UNDECIDED_S) if stall.holds]
+
+    @property
+    def recordable_stalls(self) -> list[Stall]:
+        """The undecided stalls, without single groups that may only be rebalancing. Those are worth
+        a short wait, but not a record that holds later runs."""
+        stalls = find_stalls(self._traffic, MAX_UNDECIDED_S, REBALANCE_S)
+        return [stall for stall in stalls if stall.holds]
 
     @property
     def unused_patterns(self) -> list[str]:

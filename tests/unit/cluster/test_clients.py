@@ -273,16 +273,19 @@ def test_one_locked_out_group_holds_until_it_commits_there_again(every_s):
 
 @pytest.mark.parametrize("phase_s", [0, 10, 20])
 def test_lockout_is_found_if_the_members_of_one_group_commit_at_different_moments(phase_s):
-    """Three members commit every 30 s, 10 s apart, as the threads of Kafka Streams may."""
+    """Three members commit every 30 s, 10 s apart, as the threads of Kafka Streams may. Until the
+    group has missed 500 records, the stall must be undecided at whichever check ends the streak."""
 
     def commit_times(number):
         return lambda now: (now + phase_s + 10 * number) % 30 == 0
 
     harness = harness_with_one_group(
-        partition_runs={number: commit_times(number) for number in range(6)}
+        rate=1, partition_runs={number: commit_times(number) for number in range(6)}
     )
     harness.restart(broker_id=1, locks_out_clients=True)
+    assert harness.watch.undecided_stalls
 
+    harness.check_until(time_s=ELECTED_AT + 260)
     assert harness.holds == [(("billing",), 1)]
 
 
@@ -297,25 +300,28 @@ def test_health_checks_continue_until_one_group_has_missed_500_records():
     assert harness.holds == [(("billing",), 1)]
 
 
-def test_rebalance_on_top_of_the_usual_pause_of_one_group_is_not_undecided():
-    """The group commits every 30 s, and misses one commit on broker 1 after the election. Ctrl-C
-    would record an undecided stall as a lockout."""
+def test_rebalance_on_top_of_the_usual_pause_of_one_group_is_awaited_but_not_recorded():
+    """The group commits every 30 s, and misses one commit on broker 1 after the election."""
     rebalance = paused(start_s=ELECTED_AT, duration_s=45)
     harness = harness_with_one_group(every_s=30, partition_runs={0: rebalance, 3: rebalance})
     harness.restart(broker_id=1, wait_s=60)
 
-    assert not harness.watch.undecided_stalls
+    assert harness.watch.undecided_stalls
+    assert not harness.watch.recordable_stalls
 
 
-def test_slow_task_before_the_stop_does_not_hide_the_lockout_of_one_group():
+@pytest.mark.parametrize(
+    ("first_check_at", "alert"), [(0, HOLD), (60, WARNING)], ids=["long enough", "too short"]
+)
+def test_slow_task_neither_ends_nor_extends_the_baseline_of_one_group(first_check_at, alert):
     """No offsets are read during the task. One more health check then renews the baseline."""
-    harness = harness_with_one_group()
+    harness = harness_with_one_group(first_check_at=first_check_at)
     harness.run_until(STOP_AT + 60)
     harness.check_until(time_s=STOP_AT + 60)
     harness.watch.renew_baseline()
     harness.restart(broker_id=1, locks_out_clients=True)
 
-    assert harness.holds == [(("billing",), 1)]
+    assert harness.alerts == {(alert, 1)}
 
 
 def test_offsets_of_a_former_topic_do_not_hide_the_lockout_of_one_group():
