@@ -30,9 +30,9 @@ from kafka_rolling_restart.roll.running_settings import ATTEMPTS, request_settin
 
 MEMBERSHIP_POLL_S = 3.0
 OFFSETS_POLL_S = 0.5
-# With ZooKeeper, the cluster can look healthy while an empty broker is still creating its
-# partitions, so a short health rule would pass before they report offsets. The wait also gives a
-# verdict to a run that ends with this batch, as it does after Ctrl-C or a failed task.
+# The cluster can look healthy while an empty broker is still creating its partitions, so a short
+# health rule would pass before they report offsets. The wait also gives a verdict to a run that
+# ends with this batch, as it does after Ctrl-C or a failed task.
 OFFSETS_WAIT_S = 30.0
 
 
