@@ -84,7 +84,7 @@ class OffsetComparison:
         for partition in self.pending.intersection(offsets):
             if has_fallen_back(self._before.offsets[partition], offsets[partition]):
                 self._fallen.setdefault(partition, offsets[partition])
-        if self.is_loss_suspected and not self._forget_deleted_partitions():
+        if self.is_loss_suspected and not self.forget_deleted_partitions():
             return None
         lost = {
             partition: self._fallen[partition] for partition in self.pending & self._fallen.keys()
@@ -94,7 +94,7 @@ class OffsetComparison:
             self.pending.difference_update(offsets, lost)
         return loss
 
-    def _forget_deleted_partitions(self) -> bool:
+    def forget_deleted_partitions(self) -> bool:
         """Stop waiting for the partitions that were deleted, created again or reassigned. Return
         whether the placement could be read."""
         try:
@@ -112,8 +112,6 @@ class OffsetComparison:
         return True
 
     def warn_if_incomplete(self) -> None:
-        if self.pending:
-            self._forget_deleted_partitions()
         if self.is_incomplete:
             text = (
                 "the offsets of the partitions that have no other replica could not be compared: "

@@ -2,7 +2,8 @@
 
 An empty broker may become the leader of its partitions minutes after it is back, and only then
 reports their offsets. The run does not request an election for that, because clients would then
-write to the empty partitions. The wait for health sets the only time limit.
+write to the empty partitions. The wait for health limits the time until the broker leads, and
+`OFFSETS_WAIT_S` the time that it then has to respond.
 """
 
 from dataclasses import replace
@@ -16,6 +17,7 @@ from kafka_rolling_restart.model.progress import Step
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
 from kafka_rolling_restart.roll.leave_stopped import leave_stopped
 from kafka_rolling_restart.roll.loss_messages import data_loss_error, election_command
+from kafka_rolling_restart.roll.rejoin import OFFSETS_POLL_S, OFFSETS_WAIT_S
 from kafka_rolling_restart.roll.roll import OpenCheck, Roll
 
 
@@ -30,11 +32,19 @@ def judge(roll: Roll, verdict: Verdict) -> Verdict:
     return verdict
 
 
-def close(roll: Roll) -> None:
-    """Warn about what is still unknown, now that the cluster is healthy."""
+def close(roll: Roll) -> bool:
+    """Wait briefly for what is still unknown, now that the cluster is healthy, and warn about the
+    rest. Return False if a suspected loss keeps the checks open. Raises `BrokerDown` as `judge`
+    does."""
+    for check in _incomplete(roll).values():
+        check.forget_deleted_partitions()
+    _wait_for_responses(roll)
+    if _describe_suspicion(roll):
+        return False
     for check in _incomplete(roll).values():
         check.warn_if_incomplete()
     roll.open_checks.clear()
+    return True
 
 
 def with_advice(roll: Roll, outcome: Outcome) -> Outcome:
@@ -69,6 +79,24 @@ def _incomplete(roll: Roll) -> dict[Broker, OpenCheck]:
         if node not in roll.data_losses
         and (check.is_data_unverified or check.are_settings_unverified)
     }
+
+
+def _awaited(roll: Roll) -> list[Broker]:
+    return [node for node, check in _incomplete(roll).items() if check.awaits_response]
+
+
+def _wait_for_responses(roll: Roll) -> None:
+    """A broker may have been elected just before the last health check, and still be creating its
+    partitions."""
+    for node in _awaited(roll):
+        text = f"waiting up to {OFFSETS_WAIT_S:g} s to verify its data and settings"
+        roll.report.say(text, roll.label(node))
+    until = roll.clock.now() + OFFSETS_WAIT_S
+    while _awaited(roll) and roll.clock.now() < until:
+        roll.clock.sleep(OFFSETS_POLL_S)
+        if losses := _find_losses(roll):
+            _stop_and_raise(roll, losses)
+        roll.signals.obey()
 
 
 def _find_losses(roll: Roll) -> dict[Broker, DataLoss]:

@@ -31,8 +31,8 @@ from kafka_rolling_restart.roll.running_settings import ATTEMPTS, request_settin
 MEMBERSHIP_POLL_S = 3.0
 OFFSETS_POLL_S = 0.5
 # The cluster can look healthy while an empty broker is still creating its partitions, so a short
-# health rule would pass before they report offsets. The wait also gives a verdict to a run that
-# ends with this batch, as it does after Ctrl-C or a failed task.
+# health rule would pass before they report offsets. The run waits this long when the broker is
+# back, which also gives a verdict after Ctrl-C or a failed task, and again after the health checks.
 OFFSETS_WAIT_S = 30.0
 
 
@@ -144,6 +144,11 @@ class RejoinCheck:
     def retry(self) -> DataLoss | None:
         return self._find_loss(self._last_process(), attempts=1)
 
+    def forget_deleted_partitions(self) -> None:
+        offsets = self._last_process().offsets
+        if offsets.pending:
+            offsets.forget_deleted_partitions()
+
     def warn_if_incomplete(self) -> None:
         process = self._last_process()
         process.offsets.warn_if_incomplete()
@@ -154,6 +159,10 @@ class RejoinCheck:
             )
             label = self._roll.label(self._node)
             self._roll.report.warn(text, label, code=CHANGES, is_urgent=True)
+
+    @property
+    def awaits_response(self) -> bool:
+        return bool(self._last_process().offsets.pending) or self.are_settings_unverified
 
     @property
     def is_data_unverified(self) -> bool:

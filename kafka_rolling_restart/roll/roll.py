@@ -65,7 +65,13 @@ class OpenCheck(Protocol):
     def retry(self) -> DataLoss | None:
         """Request once more what is unknown. Return the loss if the broker must be stopped."""
 
+    def forget_deleted_partitions(self) -> None: ...
+
     def warn_if_incomplete(self) -> None: ...
+
+    @property
+    def awaits_response(self) -> bool:
+        """Whether a retry can help. It cannot for offsets that were unreadable before the stop."""
 
     @property
     def is_data_unverified(self) -> bool: ...

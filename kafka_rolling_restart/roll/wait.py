@@ -96,10 +96,7 @@ def wait_for_health(
         roll.report.verdict(verdict, healthy, rule.count)
         if verdict.is_catching_up and not has_warned:
             has_warned = _warn_of_long_catch_up(roll, catch_up)
-        were_frequent = roll.blips.are_frequent
-        roll.blips.note(verdict, roll.watch.under_replicated, roll.clock.now())
-        if roll.blips.are_frequent and not were_frequent and not roll.availability.isr_grace:
-            roll.report.warn(roll.blips.advice, code="isr-blips")
+        _note_blips(roll, verdict)
         snapshot = verdict.snapshot or roll.progress.snapshot
         verdicts.append((verdict, snapshot.under_replicated if snapshot else None))
         roll.update_progress(
@@ -129,11 +126,20 @@ def wait_for_health(
         had_blips = roll.blips.count - earlier_blips >= FREQUENT
         on_lag = _advice_on_lag(roll, catch_up, error.was_cut_short)
         raise _never_healthy(roll, text, verdicts, had_blips, on_lag) from error
-    open_checks.close(roll)
+    if not open_checks.close(roll):  # the cluster is unhealthy for as long as a loss is suspected
+        wait_for_health(roll, rule, postponed, before_streak, will_be_repeated)
+        return True
     roll.watch.record_healthy_streak(healthy_at)
     if not will_be_repeated():
         _record_recovery(roll, clients, streak_began)
     return any(verdict.health is Health.UNHEALTHY for verdict, _ in verdicts)
+
+
+def _note_blips(roll: Roll, verdict: Verdict) -> None:
+    were_frequent = roll.blips.are_frequent
+    roll.blips.note(verdict, roll.watch.under_replicated, roll.clock.now())
+    if roll.blips.are_frequent and not were_frequent and not roll.availability.isr_grace:
+        roll.report.warn(roll.blips.advice, code="isr-blips")
 
 
 def _never_healthy(

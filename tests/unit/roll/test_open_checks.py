@@ -11,6 +11,7 @@ from tests.support.worlds.file_world import (
     LOSES_DATA,
     OLD_OFFSET,
     single_replica_cluster,
+    was_restarted,
     world_with_replaced_file,
 )
 
@@ -203,8 +204,11 @@ def test_interrupted_run_says_that_unreadable_settings_are_unverified():
 
 
 def empty_broker_without_placement(outage_s):
-    """Broker 1 comes back empty, and the topic IDs are unreadable for a while after its stop."""
-    world = single_replica_cluster(0, check_count=1)
+    return without_placement(single_replica_cluster(0, check_count=1), outage_s)
+
+
+def without_placement(world, outage_s):
+    """Make the topic IDs unreadable for a while after the first stop."""
     read_placement = world.registry.placement
 
     def placement(*arguments, **options):
@@ -246,3 +250,89 @@ def test_steps_begin_with_the_unverified_broker_of_the_batch():
 
     assert world.run().exit_code == ExitStatus.BROKER_DOWN
     assert "On broker 2 (n2), NOW check" in world.ending.steps[0]
+
+
+def cluster_with_slow_offsets(offset_after_restart, delay_s, leadership_delay_s=150, **schedule):
+    """Return brokers that look healthy once they lead, but report offsets ``delay_s`` later."""
+    brokers = (BrokerBehaviour(leadership_delay_s=leadership_delay_s),) * 3
+    defaults = {"brokers": brokers, "check_count": 1, "elects_leaders": False}
+    world = cluster_with_late_leaders(offset_after_restart, **defaults | schedule)
+    offset_of = world.high_watermark_of
+
+    def respond_late(server):
+        responds_at = server.jvm.registered_at + leadership_delay_s + delay_s
+        is_silent = was_restarted(server) and world.clock.now() < responds_at
+        return None if is_silent else offset_of(server)
+
+    world.high_watermark_of = respond_late
+    return world
+
+
+def seconds_until_recovered(world):
+    """Run the roll, and return how long it waited after broker 1's only healthy check."""
+    assert world.run().exit_code == 0
+    record = world.roll.progress.records[0]
+    return record.recovered_at - record.healthy_at
+
+
+@pytest.mark.parametrize("check_count", [1, 3])
+@pytest.mark.parametrize(("leadership_delay_s", "delay_s"), [(25, 25), (150, 8), (280, 25)])
+@pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
+def test_late_leader_gets_time_to_report_its_offsets(
+    registry, leadership_delay_s, delay_s, check_count
+):
+    world = cluster_with_slow_offsets(
+        0, delay_s, leadership_delay_s, registry=registry, check_count=check_count
+    )
+    assert_left_stopped(world, [1])
+
+
+@pytest.mark.parametrize(("delay_s", "min_s", "max_s"), [(0, 0, 0.1), (15, 5, 16), (5000, 30, 32)])
+def test_wait_after_the_health_checks_ends_with_the_response_or_after_30_s(delay_s, min_s, max_s):
+    world = cluster_with_slow_offsets(OLD_OFFSET, delay_s)
+
+    assert min_s <= seconds_until_recovered(world) <= max_s
+    assert ("could not be compared" in world.output) == (delay_s > 30)
+
+
+def test_offsets_of_a_deleted_topic_are_not_awaited_after_the_health_checks():
+    world = cluster_with_slow_offsets(0, delay_s=5000)
+    world.topic_id = lambda: f"created after {len(world.stops)} stops"
+
+    assert seconds_until_recovered(world) < 1
+
+
+def test_offsets_that_were_unreadable_before_the_stop_are_not_awaited():
+    world = single_replica_cluster(0, check_count=1)
+    world.high_watermark_of = lambda _server: None
+
+    assert seconds_until_recovered(world) < 1
+    assert "could not be compared" in world.output
+
+
+def test_signal_ends_the_wait_after_the_health_checks():
+    signal = Signal(after_stop=1, delay_s=175)
+    world = cluster_with_slow_offsets(0, delay_s=5000, signals=(signal,))
+
+    result = world.run()
+
+    assert result.exit_code == 143
+    assert "waiting up to 30 s to verify" in world.output
+    assert result.at - world.stops[0].at < signal.delay_s + 3
+    assert "The data of broker 1 (n1) is UNVERIFIED" in world.ending.message
+
+
+def test_offsets_that_fall_back_after_the_health_checks_hold_the_roll():
+    world = without_placement(cluster_with_slow_offsets(0, delay_s=20), outage_s=300)
+    assert_left_stopped(world, [1])
+
+
+def test_lost_line_is_found_if_the_settings_become_readable_after_the_health_checks():
+    world = world_with_replaced_file(
+        FILE_WITHOUT_RETENTION, post_stop=None, plan_size=1, check_count=1
+    )
+    world.fail_settings_requests(range(2, 40))
+
+    assert_left_stopped(world, [1])
+
+    assert world.elections == []
