@@ -14,7 +14,14 @@ from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import Unchecked
-from kafka_rolling_restart.hosts.facts import QUERY_TIMEOUT_S, Queries, data_dirs, parse
+from kafka_rolling_restart.hosts.facts import (
+    QUERY_TIMEOUT_S,
+    UNKNOWN_DIRS,
+    Queries,
+    data_dirs,
+    has_unknown_data_dirs,
+    parse,
+)
 from kafka_rolling_restart.hosts.unit import Unit, parse_number, parse_unit, unit_and_verb
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.verdict import Problem
@@ -99,6 +106,8 @@ class Container:
     """The path of the node's properties file in the container."""
     data_dirs: tuple[str, ...] = ()
     """The node's log directories in the container; empty if they are not known."""
+    has_unknown_data_dirs: bool = False
+    """Whether its properties file has further ones, for example from a config provider."""
 
     def mount_of(self, path: str) -> Mount | None:
         """Return the innermost mount that holds a path; None for the container's own files."""
@@ -213,6 +222,8 @@ class NodeContainer:
         elif (self._stop_calls or self._start_calls) and not self._sees_process:
             reason = "the host does not show the SSH user which process is the node's"
             yield Unchecked("the container's volumes", reason)
+        elif self._container is not None and self._container.has_unknown_data_dirs:
+            yield Unchecked("the container's volumes", UNKNOWN_DIRS)
         elif self._container is not None and not self._container.data_dirs:
             reason = (
                 "the log directories could not be read from the properties file in the container. "
@@ -441,6 +452,7 @@ def parse_container(output: str, pid: int) -> Container | None:
             data_dirs=tuple(
                 posixpath.join(fields["directory"] or "/", path) for path in data_dirs(pairs)
             ),
+            has_unknown_data_dirs=has_unknown_data_dirs(pairs),
         )
     except (KeyError, ValueError, TypeError, AttributeError):
         return None

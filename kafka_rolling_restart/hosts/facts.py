@@ -23,6 +23,7 @@ from kafka_rolling_restart.hosts.base import FileChange
 from kafka_rolling_restart.hosts.sudo import SudoShell
 from kafka_rolling_restart.hosts.unit import Unit, parse_number, parse_unit
 from kafka_rolling_restart.model.broker import CommandResult
+from kafka_rolling_restart.settings.properties import parse_properties
 from kafka_rolling_restart.settings.secret import Secret
 
 if TYPE_CHECKING:
@@ -68,9 +69,10 @@ SSHD = ("ssh.service", "sshd.service")
 LISTENER = re.compile(r".*://\[?(.*?)\]?:(\d+)\Z")
 DEFAULT_LOG_DIR = "/tmp/kafka-logs"  # Kafka's own
 ANY_ADDRESS = ("", "0.0.0.0", "::")
-SETTING = re.compile(r"\s*(?:--override=)?([a-z.]+)\s*[=:]?\s*(.*?)\s*\Z")
-# a value that is not complete in this line: an escape, a second line, a config provider's variable
-NOT_PLAIN = re.compile(r"\\|\$\{")
+UNKNOWN_DIRS = (
+    "log.dirs or metadata.log.dir has something other than absolute paths, such as a config "
+    "provider's variable. Check that those directories have free space, and survive the restart"
+)
 
 
 def query_script(name: str, *arguments: object) -> str:
@@ -336,12 +338,22 @@ def node_settings(pairs: Iterable[tuple[str, str]]) -> NodeSettings:
 
 
 def data_dirs(pairs: Iterable[tuple[str, str]]) -> tuple[str, ...]:
-    """Return the log directories, including the metadata log's, from the response to `settings`."""
+    """Return the log directories, including the metadata log's, from the response to `settings`.
+    Leave out those that are unknown."""
+    return tuple(path for value in _data_dir_values(pairs) for path in _listed(value))
+
+
+def has_unknown_data_dirs(pairs: Iterable[tuple[str, str]]) -> bool:
+    """Return whether the settings have log directories that `data_dirs` leaves out."""
+    return any(value and not _listed(value) for value in _data_dir_values(pairs))
+
+
+def _data_dir_values(pairs: Iterable[tuple[str, str]]) -> tuple[str, ...]:
     values = _properties(pairs)
     if not values:  # the file cannot be read
         return ()
     logs = values.get("log.dirs") or values.get("log.dir", DEFAULT_LOG_DIR)
-    return _listed(logs) + _listed(values.get("metadata.log.dir", ""))
+    return logs, values.get("metadata.log.dir", "")
 
 
 def volatile_dirs(output: str, directories: Sequence[str]) -> list[str]:
@@ -352,14 +364,17 @@ def volatile_dirs(output: str, directories: Sequence[str]) -> list[str]:
 
 
 def _properties(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
-    lines = [SETTING.match(value) for key, value in pairs if key == "set"]
-    return {match[1]: match[2] for match in lines if match}
+    lines = [value.removeprefix("--override=") for key, value in pairs if key == "set"]
+    return {name: value.strip() for name, value in parse_properties("\n".join(lines)).items()}
 
 
 def _listed(value: str) -> tuple[str, ...]:
-    if NOT_PLAIN.search(value):
+    """Return the items of a list, or nothing if it has a config provider's variable. Paths are sent
+    back to the host, so an escaped control character also makes the list unknown."""
+    items = tuple(item.strip() for item in value.split(",") if item.strip())
+    if "${" in value or not all(item.isprintable() for item in items):
         return ()
-    return tuple(part.strip() for part in value.split(",") if part.strip())
+    return items
 
 
 def ends_with_login(output: str) -> bool:

@@ -272,12 +272,33 @@ say_settings() {
     say_set_lines
 }
 
-# say_set_lines: print the few settings in `$text` and `$arguments` that are needed without a JVM. A name ends
-# at `=`, `:` or a space.
+# say_set_lines: print the few settings in `$text` and `$arguments` that are needed without a JVM, each as
+# one line of a properties file. A name ends at `=`, `:` or a space. All other lines may hold secrets.
 say_set_lines() {
     names='node[.]id|broker[.]id|process[.]roles|(metadata[.])?log[.]dirs?|(advertised[.])?listeners'
-    printf '%s\n' "$text" "$arguments" | grep -E "^[[:space:]]*(--override=)?($names)[[:space:]=:]" |
+    {
+        printf '%s\n\n' "$text" | join_continued_lines # the empty line ends a last line that is continued
+        printf '%s\n' "$arguments" | sed 's/\\/&&/g'   # an argument has no escapes
+    } | grep -E "^[[:space:]]*(--override=)?($names)[[:space:]=:]" |
         tail -n 20 | last_lines 4096 | sed 's/^/set /'
+}
+
+# Print the logical lines of the properties file on the input, as java.util.Properties reads them. A loop
+# in sed would take quadratic time, so the steps are:
+# 1. Turn CRLF and CR into LF.
+# 2. Remove the indentation. Remove the last of an odd number of final backslashes, or else append a CR.
+# 3. Swap CR and LF. Each line is now a logical one, with a CR between its parts.
+# 4. Remove the comments at its beginning, because a backslash does not continue a comment.
+# 5. A stray backslash joins the next setting, which may be a password. Replace that setting with a
+#    reference, so that the value is treated as unknown.
+join_continued_lines() {
+    cr=$(printf '\r')
+    sed "s/$cr\$//" | tr '\r' '\n' |
+        sed -E -e 's/^[[:space:]]+//' -e "s/\$/$cr/" -e 's/^((.*[^\\])?(\\\\)*)\\.$/\1/' |
+        tr '\r\n' '\n\r' |
+        sed -E -e "s/^(([#!][^$cr]*)?$cr)*//" \
+            -e "s/${cr}[#! ]*[a-z]+[.][[:alnum:]._-]+[[:space:]=:].*/\${withheld}/" |
+        tr -d '\r'
 }
 
 # find_java DIRECTORY: set `java` to the program of a process, by its directory in /proc. Needs $arguments.

@@ -14,9 +14,11 @@ from kafka_rolling_restart.hosts.base import Readiness, Unchecked
 from kafka_rolling_restart.hosts.disk_space import DiskSpace, find_full_disks, parse_disk_space
 from kafka_rolling_restart.hosts.facts import (
     QUERY_TIMEOUT_S,
+    UNKNOWN_DIRS,
     are_used_by,
     data_dirs,
     ends_with_login,
+    has_unknown_data_dirs,
     node_settings,
     parse,
     volatile_dirs,
@@ -117,8 +119,7 @@ class HostPreflight:
 
         disks = self._measure_disks(visible_jvm, profile)
         warnings += find_full_disks(disks)
-        if len(disks) < len(profile.data_dirs) and self._owner_queries.obstacle:
-            unchecked.append(Unchecked(LOG_DIRS, self._owner_queries.obstacle))
+        unchecked += self._skipped_disks(profile, disks)
 
         if outdated := self._prober.check_unit_is_reloaded(units.start_properties):
             if self._node.has_tasks:  # a task may reload the unit
@@ -211,7 +212,9 @@ class HostPreflight:
             if self._owner_queries.uses_sudo and not data_dirs(pairs):  # the file may be private
                 pairs = parse(self._owner_queries.send(QUERY_TIMEOUT_S, "settings", pid))
             directories = data_dirs(pairs)
-            profile = replace(profile, data_dirs=directories)
+            profile = replace(
+                profile, data_dirs=directories, has_unknown_data_dirs=has_unknown_data_dirs(pairs)
+            )
             directories = self._node.container.host_paths(directories)
             if self._node.reboots and directories:
                 output = self._owner_queries.send(
@@ -237,6 +240,13 @@ class HostPreflight:
         except SshError:  # it is only for a warning
             return []
         return parse_disk_space(output)
+
+    def _skipped_disks(self, profile: Profile, disks: Sequence[DiskSpace]) -> Iterator[Unchecked]:
+        if len(disks) < len(profile.data_dirs) and self._owner_queries.obstacle:
+            yield Unchecked(LOG_DIRS, self._owner_queries.obstacle)
+        has_relative_dirs = not all(path.startswith("/") for path in profile.data_dirs)
+        if profile.has_unknown_data_dirs or has_relative_dirs:
+            yield Unchecked(LOG_DIRS, UNKNOWN_DIRS)
 
     def _stop_timeout_s(self, units: _Units) -> float | None:
         """Return after how long the stop command kills the process; None if never or not known."""

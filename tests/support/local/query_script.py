@@ -1,11 +1,12 @@
 """Run look.sh in real shells, and build samples of its output."""
 
 import os
+import shlex
 import shutil
 import subprocess
 from collections.abc import Sequence
 
-from kafka_rolling_restart.hosts.facts import query_script
+from kafka_rolling_restart.hosts.facts import SCRIPT, query_script
 
 BOOT_ID = "5f2c7a1e-8f1b-4d0c-9f0e-0a3f1d6f2b11"
 INVOCATION = "1b0e4e0c2a8a4a7c8a5b1f8e6b7d3c21"
@@ -95,6 +96,13 @@ SHELLS = [
 def run_query(shell: str, name: str, *arguments: object, path: str = "") -> str:
     """Run a look.sh query on this machine. ``path`` is prepended to PATH."""
     return run_in_shell(shell, f"sh -s {name}", query_script(name, *arguments), path)
+
+
+def read_settings(text: str, arguments: Sequence[str] = ()) -> str:
+    """Return a host's response about a node with this properties file and these arguments."""
+    variables = {"text": text.rstrip("\n"), "arguments": "\n".join(arguments)}
+    assignments = " ".join(f"{name}={shlex.quote(value)}" for name, value in variables.items())
+    return run_in_shell("sh", "sh -s", f"{SCRIPT}\n{assignments}\nanswer say_set_lines\n")
 
 
 def run_in_shell(shell: str, line: str, script: str, path: str = "") -> str:

@@ -308,6 +308,18 @@ def test_only_data_outside_a_volume_gets_a_warning(
     assert [warning.code for warning in warnings] == expected_codes
 
 
+def test_volumes_are_unchecked_if_only_the_metadata_directory_is_known() -> None:
+    shell = quadlet_shell(mounts=[FILE_MOUNT, DATA_MOUNT])
+    query = query_script("container", "podman", PID)
+    _, response = shell.responses[query]
+    response = response.replace("log.dirs=", "log.dirs=${env:DIRS}\nset metadata.log.dir=")
+    shell.responses[query] = (0, response)
+
+    reasons = {check.subject: check.reason for check in host_of(shell).preflight(None).unchecked}
+
+    assert "config provider" in reasons["the container's volumes"]
+
+
 def test_a_unit_that_removes_the_container_before_its_start_gets_a_warning() -> None:
     """The unit runs `compose down` before each start, which removes the container.
 

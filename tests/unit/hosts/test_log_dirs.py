@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from kafka_rolling_restart.hosts.facts import (
+    UNKNOWN_DIRS,
     NodeSettings,
     are_used_by,
     left_unclean,
@@ -195,7 +196,7 @@ def test_shutdown_state_is_unknown_after_an_incomplete_response(response: str) -
         (["broker.id: 3", "log.dir=/a"], NodeSettings(node_id=3, is_broker=None, log_dirs=("/a",))),
         (["node.id=3", "--override=node.id=4", "broker.id=5"], NodeSettings(node_id=4)),
         (["process.roles=controller"], NodeSettings(node_id=None, is_broker=False)),
-        (["node.id=${env:ID}", "process.roles=${file:/a:b}", "log.dirs=/a,\\"], NodeSettings()),
+        (["node.id=${env:ID}", "process.roles=${file:/a:b}", "log.dirs=${env:D}"], NodeSettings()),
         (["broker.id=-1", "log.dirs=data"], NodeSettings()),  # a generated ID, a relative path
         (["log.dirs=/a,data"], NodeSettings()),
     ],
@@ -204,3 +205,30 @@ def test_only_literal_property_values_are_used(
     lines: list[str], expected_settings: NodeSettings
 ) -> None:
     assert node_settings(("set", line) for line in lines) == expected_settings
+
+
+def preflight_for_reboot(broker):
+    host = Host(RealShell(), "stop", "start", while_stopped={"--reboot": "reboot"})
+    return host.preflight(Jvm(start_ms=0, uptime_ms=0, pid=broker.pid))
+
+
+def test_volatile_directory_on_a_continued_line_gets_a_warning(broker):
+    broker.write_properties("log.dirs=/data1/kafka,\\", "    /tmp/data2")
+    warnings = {warning.code: warning.text for warning in preflight_for_reboot(broker).warnings}
+    assert "/tmp/data2" in warnings["reboot-loses-data"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_unchecked"),
+    [
+        (["metadata.log.dir=/meta"], False),
+        (["log.dirs=${env:DIRS}"], True),
+        (["log.dirs=${env:DIRS}", "metadata.log.dir=/meta"], True),
+        (["metadata.log.dir=${env:DIR}"], True),
+        (["log.dirs=/a,data"], True),
+    ],
+)
+def test_unknown_log_directory_is_reported_as_unchecked(broker, lines, is_unchecked):
+    broker.write_properties(*lines)
+    reasons = [check.reason for check in preflight_for_reboot(broker).unchecked]
+    assert (UNKNOWN_DIRS in reasons) == is_unchecked

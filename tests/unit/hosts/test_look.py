@@ -10,7 +10,7 @@ import pytest
 
 from kafka_rolling_restart.hosts import facts
 from kafka_rolling_restart.hosts.ssh.client import BEGIN, _own_lines
-from tests.support.local.query_script import run_in_shell, run_query
+from tests.support.local.query_script import read_settings, run_in_shell, run_query
 
 
 def test_shellcheck_finds_nothing_in_the_scripts() -> None:
@@ -77,3 +77,47 @@ def test_carriage_return_in_ssh_output_does_not_start_a_line() -> None:
 def test_log_directory_is_read_with_every_separator(separator: str) -> None:
     script = f"{facts.SCRIPT}\ntext='log.dirs{separator}/data/kafka'\nanswer say_set_lines\n"
     assert facts.data_dirs(facts.parse(run_in_shell("sh", "sh -s", script))) == ("/data/kafka",)
+
+
+@pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
+@pytest.mark.parametrize(
+    ("text", "directories"),
+    [
+        pytest.param("log.dirs=/a,\\\n    /b\n", ("/a", "/b"), id="continued"),
+        pytest.param("log.dirs=\\\n\t/a\\\n\t/b", ("/a/b",), id="continued within a path"),
+        pytest.param("log.dirs=/a,\\\n\n/b", ("/a",), id="continued by an empty line"),
+        pytest.param("#log.dirs=/a,\\\n! /b\\\nlog.dirs=/c", ("/c",), id="after comments"),
+        pytest.param("key=value\\\\\nlog.dirs=/a", ("/a",), id="after an escaped backslash"),
+        pytest.param("log.dirs=/a\nkey=\\\n#\\\nlog.dirs=/b", ("/a",), id="in another value"),
+        pytest.param("log.dirs=/a\\ b,/\\u0063", ("/a b", "/c"), id="escapes"),
+        pytest.param("log.dirs=/a\\nend", (), id="control character"),
+    ],
+)
+def test_log_directories_are_read_as_java_reads_them(text, directories, line_end):
+    response = read_settings(text.replace("\n", line_end))
+    assert facts.data_dirs(facts.parse(response)) == directories
+
+
+def test_escaped_and_continued_listeners_are_read():
+    response = read_settings("listeners=PLAINTEXT\\://\\:9092,\\\n  SSL://127.0.0.1:9093")
+    assert facts.node_settings(facts.parse(response)).listeners == (("", 9092), ("127.0.0.1", 9093))
+
+
+def test_arguments_are_neither_continued_nor_unescaped():
+    response = read_settings("log.dirs=/a,\\", ["log.dirs=/b\\t\\", "--override=node.id=4"])
+    settings = facts.node_settings(facts.parse(response))
+    assert settings == facts.NodeSettings(node_id=4, log_dirs=("/b\\t\\",))
+
+
+@pytest.mark.parametrize("name", ["ssl.key.password=", "ssl.key.password: ", "# ssl.key.password="])
+def test_password_after_a_stray_backslash_stays_on_the_host(name):
+    response = read_settings(f"log.dirs=/a,\\\n{name}hunter2")
+
+    assert "hunter2" not in response
+    assert facts.has_unknown_data_dirs(facts.parse(response))
+
+
+@pytest.mark.parametrize("part", ["a\\\n", "#\\\n", "\\\\\\\\"])
+def test_log_directory_is_found_after_a_huge_continued_line(part):
+    response = read_settings(part * 70_000 + "\nlog.dirs=/a")
+    assert facts.data_dirs(facts.parse(response)) == ("/a",)
