@@ -61,6 +61,7 @@ class GroupTraffic:
     name: str
     # The longest time that it was seen not to commit: on any one partition if it is regular.
     usual_silence_s: float
+    own_silence_s: float  # the longest time that it was seen to commit on no partition at all
     read_at: float  # when its offsets were last read
     # For each partition that it was keeping up with: when its committed offset last moved, or was
     # at the end of the partition.

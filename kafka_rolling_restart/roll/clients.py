@@ -199,7 +199,7 @@ class ClientChecks:
             reasons.append(Reason(key, _describe(self._roll, stall), code=STALLED))
             text = f"{_describe(self._roll, stall)}. The next stop is held"
             if stall is self._holds[0]:
-                text += f". End this run (q or Ctrl-C) before you intervene. {self.advice()}"
+                text += f". {advice(self._roll, self._holds, is_running=True)}"
             self._roll.warn_once(text, code=STALLED, key=key, is_urgent=True)
         if reasons:
             return replace(verdict, health=Health.UNHEALTHY, reasons=(*verdict.reasons, *reasons))
@@ -320,7 +320,24 @@ def ignore_option(roll: Roll, stalls: Sequence[Stall]) -> str:
     return f"--ignore-clients={shlex.quote(ignored)}"
 
 
-def advice(roll: Roll, stalls: Sequence[Stall]) -> str:
+def advice(roll: Roll, stalls: Sequence[Stall], is_running: bool = False) -> str:
+    """Return what to do about stalls. ``is_running``: this run is still waiting for them."""
+    sentences = []
+    groups = {group for stall in stalls for group in stall.groups}
+    if len(groups) == 1 and not any(stall.topics for stall in stalls):
+        then = "this run continues by itself" if is_running else "resume the roll"
+        sentences += [
+            f"First check the consumers of group {groups.pop()}, because one bad record or one "
+            "slow consumer can also cause this",
+            f"Once they commit again, {then}",
+            "Follow the steps below only if they cannot fetch from the broker",
+        ]
+    if is_running:
+        sentences.append("End this run (q or Ctrl-C) before you intervene on a broker")
+    return ". ".join([*sentences, _describe_steps(roll, stalls)])
+
+
+def _describe_steps(roll: Roll, stalls: Sequence[Stall]) -> str:
     """Return the steps of the guide's procedure for a lockout."""
     ids = [stall.broker_id for stall in stalls]
     commands = ", ".join(f"`{roll.hosts[node].stop_by_hand}`" for node in ids if node in roll.hosts)

@@ -237,7 +237,8 @@ def _stopped_since(broker_id: int, group: GroupTraffic, ahead_s: float) -> float
     usual_s = group.usual_silence_s + LAST_COMMIT_S
     if not min(takeovers) - usual_s - REBALANCING_S <= active_at <= max(takeovers) + usual_s:
         return None
-    if ahead_s:
-        return active_at if group.read_at - active_at >= usual_s else None
+    if ahead_s:  # the run may end before a partition's longer silence has passed
+        has_paused = group.read_at - active_at >= group.own_silence_s + LAST_COMMIT_S
+        return active_at if has_paused else None
     silent_s = group.read_at - max(active_at, *takeovers)
     return active_at if silent_s >= max(GROUP_QUIET_S, 2 * usual_s) else None

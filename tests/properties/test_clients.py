@@ -213,6 +213,26 @@ def test_lockout_of_one_group_stops_at_the_first_broker_and_is_recorded(cluster_
     assert lockout.groups == ("shipping",)
 
 
+def test_hold_for_a_stuck_consumer_ends_and_leaves_no_record_once_it_commits_again():
+    """The consumer of broker 1's partitions hangs until 5 minutes after that broker's stop."""
+    world = make_world("KRaft", plan_size=2, unhealthy_time_limit_s=600.0)
+
+    def may_commit(log, second):
+        return log.leader != 1 or not world.stops or second > world.stops[0].at + 300
+
+    commit_only_if(world.clients.groups["shipping"], may_commit)
+
+    assert world.run().exit_code == 0
+
+    (warning,) = world.console.errors
+    first_advice, _ = warning.split("End this run")
+    assert "First check the consumers of group shipping" in first_advice
+    assert "this run continues" in first_advice
+    assert world.stopped_ids == [1, 2]
+    assert not read(world.registry.read_marker())
+    assert "an earlier run" not in world.output
+
+
 def test_hold_for_one_group_is_extended_to_groups_that_commit_less_often():
     world = world_with_one_locked_out_group("KRaft", check_count=18)
     for name in ("reports", "search"):
@@ -224,6 +244,7 @@ def test_hold_for_one_group_is_extended_to_groups_that_commit_less_often():
     assert "consumer group shipping stopped" in world.console.errors[0]
     (lockout,) = read(world.registry.read_marker())
     assert lockout.groups == ("reports", "search", "shipping")
+    assert "First check the consumers" not in world.ending.message
 
 
 @pytest.mark.parametrize("interval_s", [12.0, 20.0])

@@ -158,6 +158,7 @@ class GroupHistory:
     def __init__(self) -> None:
         self.read_at: float | None = None
         self.usual_silence_s: float | None = None  # None unless it is steady
+        self.own_silence_s = 0.0  # see `GroupTraffic`
         self.is_regular = False
         self.consumed: set[PartitionId] = set()  # those that it was keeping up with
         self.active_at: dict[PartitionId, float] = {}  # see `GroupTraffic`
@@ -202,6 +203,7 @@ class GroupHistory:
         has_stopped = last.began - commits[-1].ended > silence_s + 1.0
         if silence_s > MAX_USUAL_SILENCE_S or has_stopped:
             return
+        self.own_silence_s = silence_s
         steady = self._steady_partitions(partitions)
         partition_silence_s = self._silences.longest(steady)
         self.is_regular = partition_silence_s <= MAX_REGULAR_SILENCE_S
@@ -311,7 +313,12 @@ class TrafficHistory:
                 }
                 groups.append(
                     GroupTraffic(
-                        name, group.usual_silence_s, group.read_at, active_at, group.is_regular
+                        name=name,
+                        usual_silence_s=group.usual_silence_s,
+                        own_silence_s=group.own_silence_s,
+                        read_at=group.read_at,
+                        active_at=active_at,
+                        is_regular=group.is_regular,
                     )
                 )
         return Traffic(list(partitions.values()), groups, self._restarted)

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.cluster.clients.history import TrafficHistory
@@ -105,9 +105,10 @@ class ClientWatch:
         for stall in stalls:
             if stall.holds:
                 held = self.holds.setdefault(stall.broker_id, stall)
-                # Slower groups and topics are found later than the group that began the hold.
-                if not held.topics and set(held.groups) < set(stall.names):
-                    self.holds[stall.broker_id] = stall
+                # Slower groups are found later than the group that began the hold. Topics are not
+                # added, because the recovery marker would record them instead of the groups.
+                if not held.topics and set(held.groups) < set(stall.groups):
+                    self.holds[stall.broker_id] = replace(held, groups=stall.groups)
 
     @property
     def undecided_stalls(self) -> list[Stall]:

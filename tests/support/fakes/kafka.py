@@ -374,6 +374,8 @@ class FakeCluster(StrictAttributes):
         """Return a client whose connections to the nodes in `cut_off` time out on this clock."""
 
         def connect(address: Address, timeout: float) -> socket.socket:
+            if not address[0].startswith("127."):  # no name may reach the real resolver
+                raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
             if any(address == self.nodes[node_id].address for node_id in self.cut_off):
                 clock.sleep(timeout)
                 raise TimeoutError("no connection")

@@ -289,6 +289,51 @@ def test_lockout_is_found_if_the_members_of_one_group_commit_at_different_moment
     assert harness.holds == [(("billing",), 1)]
 
 
+@pytest.mark.parametrize("is_locked_out", [True, False])
+def test_lockout_of_two_streams_applications_can_be_recorded_early(is_locked_out):
+    """Each has six threads that commit two partitions every 30 s, 5 s apart. So the group commits
+    between any two reads, while a partition waits much longer."""
+
+    def commit_times(number):
+        return lambda now: (now + 5 * (number // 2)) % 30 == 0
+
+    runs = {number: commit_times(number) for number in range(12)}
+    groups = [Group(name, "orders", partition_runs=runs) for name in ("billing", "search")]
+    harness = ClientWatchHarness(unaffected_producers("orders"), groups, topics={"orders": 12})
+    harness.restart(broker_id=1, locks_out_clients=is_locked_out, wait_s=30)
+
+    recordable = [stall.groups for stall in harness.watch.recordable_stalls]
+    assert recordable == ([("billing", "search")] if is_locked_out else [])
+    assert not harness.holds
+
+
+def test_hold_for_groups_is_not_widened_by_a_slow_topic():
+    """The topic takes 250 s to miss 500 records. It holds the roll once the groups are repaired."""
+    repaired_at = ELECTED_AT + 400
+    outage = paused(start_s=ELECTED_AT, duration_s=repaired_at - ELECTED_AT)
+    producers = [
+        Keyed("clicks"),
+        Keyed("orders", rate=1, numbers=(0, 3), runs=active_until(ELECTED_AT)),
+        Keyed("orders", rate=1, numbers=(1, 2, 4, 5)),
+    ]
+    groups = [Group(name, "clicks", runs=outage) for name in ("billing", "search")]
+    harness = ClientWatchHarness(producers, groups)
+    harness.restart(broker_id=1, wait_s=350)
+    assert harness.holds == [(("billing", "search"), 1)]
+
+    harness.check_until(time_s=repaired_at + 20)
+    assert harness.holds == [(("orders",), 1)]
+
+
+def test_hold_keeps_its_groups_until_half_of_them_commit_again():
+    outages = {"billing": 200, "reports": 1000, "search": 1000}
+    groups = [Group(name, "orders", runs=paused(ELECTED_AT, outages[name])) for name in outages]
+    harness = ClientWatchHarness([Keyed("orders")], groups)
+    harness.restart(broker_id=1, wait_s=300)
+
+    assert harness.holds == [(("billing", "reports", "search"), 1)]
+
+
 def test_health_checks_continue_until_one_group_has_missed_500_records():
     """The group misses 2 records a second, so that takes 250 s."""
     harness = harness_with_one_group(rate=1)
