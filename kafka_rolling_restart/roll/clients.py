@@ -201,6 +201,10 @@ class ClientChecks:
             if stall is self._holds[0]:
                 text += f". {advice(self._roll, self._holds, is_running=True)}"
             self._roll.warn_once(text, code=STALLED, key=key, is_urgent=True)
+        for stall in self._clients.later_stalls:
+            text = f"a lockout is likely. {_describe_later_topics(self._roll, stall)}"
+            key = f"later topics {stall.broker_id}"
+            self._roll.warn_once(text, code=STALLED, key=key, is_urgent=True)
         if reasons:
             return replace(verdict, health=Health.UNHEALTHY, reasons=(*verdict.reasons, *reasons))
         if verdict.health is Health.HEALTHY and completes_streak and self._clients.undecided_stalls:
@@ -299,6 +303,14 @@ def _describe(roll: Roll, stall: Stall) -> str:
     return describe_stall(roll.brokers[stall.broker_id], stall, since)
 
 
+def _describe_later_topics(roll: Roll, stall: Stall) -> str:
+    return (
+        f"Writes to {_listed('topic', stall.topics)} have also stopped on "
+        f"{roll.brokers[stall.broker_id]}. Later runs do not wait for them, so check those "
+        "producers before you resume"
+    )
+
+
 def describe_stall(broker: Broker, stall: Stall, since: str) -> str:
     parts = []
     if stall.topics:
@@ -322,9 +334,10 @@ def ignore_option(roll: Roll, stalls: Sequence[Stall]) -> str:
 
 def advice(roll: Roll, stalls: Sequence[Stall], is_running: bool = False) -> str:
     """Return what to do about stalls. ``is_running``: this run is still waiting for them."""
-    sentences = []
+    later_stalls = roll.clients.later_stalls if roll.clients else []
+    sentences = [_describe_later_topics(roll, stall) for stall in later_stalls]
     groups = {group for stall in stalls for group in stall.groups}
-    if len(groups) == 1 and not any(stall.topics for stall in stalls):
+    if len(groups) == 1 and not any(stall.topics for stall in (*stalls, *later_stalls)):
         then = "this run continues by itself" if is_running else "resume the roll"
         sentences += [
             f"First check the consumers of group {groups.pop()}, because one bad record or one "

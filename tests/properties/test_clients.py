@@ -233,6 +233,27 @@ def test_hold_for_a_stuck_consumer_ends_and_leaves_no_record_once_it_commits_aga
     assert "an earlier run" not in world.output
 
 
+def test_topic_that_stalls_after_a_group_is_reported_and_the_group_stays_recorded():
+    """The producer writes 2 records a second to each broker, so its lockout shows after 250 s."""
+    world = world_with_one_locked_out_group("KRaft", unhealthy_time_limit_s=300.0)
+    logs = world.clients.add_topic("slow", partitions=len(ALL_BROKERS))
+
+    def produce(_second):
+        for log in logs:
+            if not was_restarted(world, log.leader):
+                log.end += 2
+
+    world.clients.add_producer(SimpleNamespace(work=produce))
+
+    assert_stalled(world, world.run())
+
+    (lockout,) = read(world.registry.read_marker())
+    assert lockout.groups == ("shipping",)
+    assert "a lockout is likely. Writes to topic slow" in world.console.errors[1]
+    assert "topic slow" in world.ending.message
+    assert "First check the consumers" not in world.ending.message
+
+
 def test_hold_for_one_group_is_extended_to_groups_that_commit_less_often():
     world = world_with_one_locked_out_group("KRaft", check_count=18)
     for name in ("reports", "search"):
