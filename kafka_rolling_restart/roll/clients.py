@@ -200,10 +200,8 @@ class ClientChecks:
             text = f"{_describe(self._roll, stall)}. The next stop is held"
             if stall is self._holds[0]:
                 text += f". {advice(self._roll, self._holds, is_running=True)}"
-            self._roll.warn_once(text, code=STALLED, key=key, is_urgent=True)
-        for stall in self._clients.later_stalls:
-            text = f"a lockout is likely. {_describe_later_topics(self._roll, stall)}"
-            key = f"later topics {stall.broker_id}"
+                if self._clients.later_stalls:  # they change the advice, so warn again
+                    key += " with topics"
             self._roll.warn_once(text, code=STALLED, key=key, is_urgent=True)
         if reasons:
             return replace(verdict, health=Health.UNHEALTHY, reasons=(*verdict.reasons, *reasons))
@@ -305,8 +303,8 @@ def _describe(roll: Roll, stall: Stall) -> str:
 
 def _describe_later_topics(roll: Roll, stall: Stall) -> str:
     return (
-        f"Writes to {_listed('topic', stall.topics)} have also stopped on "
-        f"{roll.brokers[stall.broker_id]}. Later runs do not wait for them, so check those "
+        f"Writes to {_listed('topic', stall.topics)} have stopped on "
+        f"{roll.brokers[stall.broker_id]}. Later runs may not wait for them, so check those "
         "producers before you resume"
     )
 

@@ -233,9 +233,14 @@ def test_hold_for_a_stuck_consumer_ends_and_leaves_no_record_once_it_commits_aga
     assert "an earlier run" not in world.output
 
 
-def test_topic_that_stalls_after_a_group_is_reported_and_the_group_stays_recorded():
+@pytest.mark.parametrize(
+    ("signals", "exit_code"),
+    [((), ExitStatus.ENDED_EARLY), ((Signal(after_stop=1, delay_s=200),), 143)],
+    ids=["time limit", "signal soon after the hold"],
+)
+def test_slow_topic_is_reported_while_the_group_stays_recorded(signals, exit_code):
     """The producer writes 2 records a second to each broker, so its lockout shows after 250 s."""
-    world = world_with_one_locked_out_group("KRaft", unhealthy_time_limit_s=300.0)
+    world = world_with_one_locked_out_group("KRaft", unhealthy_time_limit_s=300.0, signals=signals)
     logs = world.clients.add_topic("slow", partitions=len(ALL_BROKERS))
 
     def produce(_second):
@@ -245,11 +250,11 @@ def test_topic_that_stalls_after_a_group_is_reported_and_the_group_stays_recorde
 
     world.clients.add_producer(SimpleNamespace(work=produce))
 
-    assert_stalled(world, world.run())
+    assert world.run().exit_code == exit_code
 
     (lockout,) = read(world.registry.read_marker())
     assert lockout.groups == ("shipping",)
-    assert "a lockout is likely. Writes to topic slow" in world.console.errors[1]
+    assert "topic slow" in world.console.errors[0]
     assert "topic slow" in world.ending.message
     assert "First check the consumers" not in world.ending.message
 

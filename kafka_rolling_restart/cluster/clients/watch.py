@@ -45,8 +45,6 @@ class ClientWatch:
         self._with_baseline: set[int] = set()  # brokers that were in focus before their stop
         self.holds: dict[int, Stall] = {}  # by broker; each lasts until its traffic has resumed
         self.weak_stalls: list[Stall] = []  # at the last read
-        # at the last read: the topics that have stalled where groups already hold the roll
-        self.later_stalls: list[Stall] = []
         self.rewound_groups: list[str] = []  # at the last read
         self.failure = ""  # why the last read showed nothing
 
@@ -104,7 +102,6 @@ class ClientWatch:
                 del self.holds[stall.broker_id]
         stalls = find_stalls(self._traffic)
         self.weak_stalls = [stall for stall in stalls if not stall.holds]
-        self.later_stalls = []
         for stall in stalls:
             if stall.holds:
                 held = self.holds.setdefault(stall.broker_id, stall)
@@ -112,8 +109,6 @@ class ClientWatch:
                 # added, because the recovery marker would record them instead of the groups.
                 if not held.topics and set(held.groups) < set(stall.groups):
                     self.holds[stall.broker_id] = replace(held, groups=stall.groups)
-                if stall.topics and not held.topics:
-                    self.later_stalls.append(stall)
 
     @property
     def undecided_stalls(self) -> list[Stall]:
@@ -126,6 +121,16 @@ class ClientWatch:
         a short wait, but not a record that holds later runs."""
         stalls = find_stalls(self._traffic, MAX_UNDECIDED_S, REBALANCE_S)
         return [stall for stall in stalls if stall.holds]
+
+    @property
+    def later_stalls(self) -> list[Stall]:
+        """The recordable stalls of topics on brokers where groups alone already hold the roll."""
+        held_by_groups = {hold.broker_id for hold in self.holds.values() if not hold.topics}
+        return [
+            stall
+            for stall in self.recordable_stalls
+            if stall.topics and stall.broker_id in held_by_groups
+        ]
 
     @property
     def unused_patterns(self) -> list[str]:
