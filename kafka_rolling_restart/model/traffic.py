@@ -1,7 +1,7 @@
 """Client traffic as offsets show it, for --watch-clients. Times are monotonic seconds."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
 from enum import Enum
 from typing import NamedTuple
 
@@ -92,6 +92,25 @@ class Stall:
     @property
     def names(self) -> tuple[str, ...]:
         return (*self.topics, *self.groups)
+
+    def without(self, topics: Collection[str] = (), groups: Collection[str] = ()) -> "Stall":
+        rates = zip(self.topics, self.usual_rates, strict=False)  # a record may have no rates
+        return replace(
+            self,
+            topics=tuple(name for name in self.topics if name not in topics),
+            groups=tuple(name for name in self.groups if name not in groups),
+            usual_rates=tuple(rate for name, rate in rates if name not in topics),
+        )
+
+    def completed_by(self, other: "Stall") -> "Stall":
+        """Return this stall with the topics of another if it has none, and likewise the groups."""
+        with_topics = self if self.topics else other
+        return replace(
+            self,
+            topics=with_topics.topics,
+            groups=self.groups or other.groups,
+            usual_rates=with_topics.usual_rates,
+        )
 
 
 class ClientTraffic(Enum):

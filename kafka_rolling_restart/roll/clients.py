@@ -200,8 +200,8 @@ class ClientChecks:
             text = f"{_describe(self._roll, stall)}. The next stop is held"
             if stall is self._holds[0]:
                 text += f". {advice(self._roll, self._holds, is_running=True)}"
-                if self._clients.later_stalls:  # they change the advice, so warn again
-                    key += " with topics"
+            if stall.topics and stall.groups:  # warn again when the second kind is found
+                key += " with both kinds"
             self._roll.warn_once(text, code=STALLED, key=key, is_urgent=True)
         if reasons:
             return replace(verdict, health=Health.UNHEALTHY, reasons=(*verdict.reasons, *reasons))
@@ -237,7 +237,7 @@ class ClientChecks:
 
     @property
     def _holds(self) -> list[Stall]:
-        return list(self._clients.holds.values())
+        return list(self._clients.holds_to_record.values())
 
     def _read(self, completes_streak: bool) -> None:
         roll = self._roll
@@ -253,7 +253,7 @@ class ClientChecks:
     def _update_marker(self) -> None:
         """Record a hold at once, because the operator may not wait for the end of this run."""
         marker = self._roll.marker
-        holds = self._clients.holds
+        holds = self._clients.holds_to_record
         for broker_id, stall in holds.items():
             if stall != self._recorded.get(broker_id):
                 marker.add_lockout(self._roll.brokers[broker_id], stall)
@@ -301,29 +301,29 @@ def _describe(roll: Roll, stall: Stall) -> str:
     return describe_stall(roll.brokers[stall.broker_id], stall, since)
 
 
-def _describe_later_topics(roll: Roll, stall: Stall) -> str:
-    return (
-        f"Writes to {_listed('topic', stall.topics)} have stopped on "
-        f"{roll.brokers[stall.broker_id]}. Later runs may not wait for them, so check those "
-        "producers before you resume"
-    )
-
-
 def describe_stall(broker: Broker, stall: Stall, since: str) -> str:
-    parts = []
-    if stall.topics:
-        parts.append(f"writes to {_listed('topic', stall.topics)}")
-    if stall.groups:
-        parts.append(f"commits of {_listed('consumer group', stall.groups)}")
     return (
-        f"clients have not come back to {broker} after its restart: {' and '.join(parts)} stopped "
-        f"there at {since}"
+        f"clients have not come back to {broker} after its restart: {describe_traffic([stall])} "
+        f"stopped there at {since}"
     )
+
+
+def describe_traffic(stalls: Sequence[Stall]) -> str:
+    topics = list(dict.fromkeys(name for stall in stalls for name in stall.topics))
+    groups = list(dict.fromkeys(name for stall in stalls for name in stall.groups))
+    parts = []
+    if topics:
+        parts.append(f"writes to {_listed('topic', topics)}")
+    if groups:
+        parts.append(f"commits of {_listed('consumer group', groups)}")
+    return " and ".join(parts)
 
 
 def ignore_option(roll: Roll, stalls: Sequence[Stall]) -> str:
     """Return the option with which a run does not wait for this traffic."""
-    names = [name for stall in stalls for name in (stall.topics or stall.groups)[:MAX_NAMES]]
+    names: list[str] = []
+    for stall in stalls:
+        names += [*stall.topics[:MAX_NAMES], *stall.groups[:MAX_NAMES]]
     # the option splits at commas, and drops the spaces around them
     patterns = [re.sub(r",|^\s|\s$", "?", name) for name in names]
     ignored = ",".join(dict.fromkeys([*roll.settings.ignore_clients, *patterns]))
@@ -332,10 +332,9 @@ def ignore_option(roll: Roll, stalls: Sequence[Stall]) -> str:
 
 def advice(roll: Roll, stalls: Sequence[Stall], is_running: bool = False) -> str:
     """Return what to do about stalls. ``is_running``: this run is still waiting for them."""
-    later_stalls = roll.clients.later_stalls if roll.clients else []
-    sentences = [_describe_later_topics(roll, stall) for stall in later_stalls]
+    sentences = []
     groups = {group for stall in stalls for group in stall.groups}
-    if len(groups) == 1 and not any(stall.topics for stall in (*stalls, *later_stalls)):
+    if len(groups) == 1 and not any(stall.topics for stall in stalls):
         then = "this run continues by itself" if is_running else "resume the roll"
         sentences += [
             f"First check the consumers of group {groups.pop()}, because one bad record or one "

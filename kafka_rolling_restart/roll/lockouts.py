@@ -26,6 +26,7 @@ from kafka_rolling_restart.roll.clients import (
     TRAFFIC,
     advice,
     describe_stall,
+    describe_traffic,
     ignore_option,
 )
 from kafka_rolling_restart.roll.marker import Lockout, RecoveryMarker, load
@@ -83,14 +84,7 @@ def _without_ignored(roll: Roll, lockout: Lockout) -> Lockout:
 
 
 def _without(lockout: Lockout, left_out: Collection[str]) -> Lockout:
-    rates = dict(zip(lockout.topics, lockout.usual_rates, strict=False))
-    topics = tuple(name for name in lockout.topics if name not in left_out)
-    return replace(
-        lockout,
-        topics=topics,
-        groups=tuple(name for name in lockout.groups if name not in left_out),
-        usual_rates=tuple(rates.get(name, 0.0) for name in topics),
-    )
+    return lockout.reduced_to(lockout.stall.without(topics=left_out, groups=left_out))
 
 
 def _describe(lockout: Lockout) -> str:
@@ -196,18 +190,29 @@ def _wait_for_traffic(roll: Roll, lockouts: Sequence[Lockout]) -> None:
         lockouts = _clear_ended(roll, lockouts, watch, reader)
         if not lockouts:
             break
+        stalled = [item.reduced_to(watch.still_stalled(item.stall)) for item in lockouts]
         reasons = tuple(
             Reason(f"clients {lockout.node.id}", _describe(lockout), code=STALLED)
-            for lockout in lockouts
+            for lockout in stalled
         )
         roll.update_progress(health=Health.UNHEALTHY, reasons=reasons, healthy=0)
-        if denied := [item for item in lockouts if reader.denied_groups >= {*item.stall.names}]:
+        if denied := _denied_groups(lockouts, reader):
             raise _cannot_tell(roll, denied, "This run lacks the Describe ACL on those groups")
         if roll.clock.now() >= until:
-            raise _not_resumed(roll, lockouts, watch, reader)
+            raise _not_resumed(roll, stalled, watch, reader)
         roll.clock.sleep(MIN_READ_INTERVAL_S)
         roll.signals.obey()
     roll.update_progress(health=None, reasons=())
+
+
+def _denied_groups(lockouts: Sequence[Lockout], reader: OffsetReader) -> list[Lockout]:
+    """Return the lockouts of whose groups this run may describe none. Their topics are left out,
+    so that the suggested --ignore-clients still waits for them."""
+    return [
+        lockout.reduced_to(lockout.stall.without(topics=lockout.topics))
+        for lockout in lockouts
+        if lockout.groups and reader.denied_groups.issuperset(lockout.groups)
+    ]
 
 
 def _clear_ended(
@@ -243,7 +248,8 @@ def _is_removed(roll: Roll, node: Broker, reader: OffsetReader) -> bool:
 def _not_resumed(
     roll: Roll, lockouts: Sequence[Lockout], watch: ClientWatch, reader: OffsetReader
 ) -> EndedEarly:
-    leading = [lockout for lockout in lockouts if watch.leads_any(lockout.node.id)]
+    watched = [item for item in lockouts if item.topics or {*item.groups} & {*reader.groups}]
+    leading = [lockout for lockout in watched if watch.leads_any(lockout.node.id)]
     leader_ids = {leader.current for leader in reader.leaders}
     is_unread = not leader_ids or any(lockout.node.id in leader_ids for lockout in lockouts)
     if watch.failure or (is_unread and not leading):
@@ -290,5 +296,8 @@ def with_advice(roll: Roll, outcome: Outcome) -> Outcome:
     stalls = [lockout.stall for lockout in _in_force(roll) if lockout.node.id in running]
     if not stalls or outcome.code == STALLED or outcome.status == ExitStatus.DONE:
         return outcome
-    warning = "CLIENTS MAY STILL BE LOCKED OUT, so deal with that before you resume"
+    warning = (
+        "CLIENTS MAY STILL BE LOCKED OUT, so deal with that before you resume: "
+        f"{describe_traffic(stalls)} had stopped"
+    )
     return replace(outcome, message=f"{outcome.message}. {warning}. {advice(roll, stalls)}")

@@ -9,9 +9,10 @@ from it, and a node is reported as down only if the cluster confirms that it is 
 
 import json
 import logging
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
+from itertools import product
 from typing import Any
 
 from kafka_rolling_restart.model.broker import Broker, names, parse_node
@@ -62,6 +63,11 @@ class Lockout:
     @property
     def stall(self) -> Stall:
         return Stall(self.node.id, self.topics, self.groups, usual_rates=self.usual_rates)
+
+    def reduced_to(self, stall: Stall) -> "Lockout":
+        return replace(
+            self, topics=stall.topics, groups=stall.groups, usual_rates=stall.usual_rates
+        )
 
 
 Entry = UnfinishedRestart | Lockout | RecordedLoss
@@ -139,7 +145,7 @@ class RecoveryMarker:
     def add_lockout(self, node: Broker, stall: Stall) -> None:
         """Record a few of the names of a stall. Never raises."""
         topics = stall.topics[:MAX_LOCKOUT_NAMES]
-        groups = () if topics else stall.groups[:MAX_LOCKOUT_NAMES]
+        groups = stall.groups[:MAX_LOCKOUT_NAMES]
         rates = tuple(round(rate, 2) for rate in stall.usual_rates[:MAX_LOCKOUT_NAMES])
         lockout = Lockout(node, datetime.now().astimezone(), self._by, topics, groups, rates)
         self.lockouts = (*(other for other in self.lockouts if other.node.id != node.id), lockout)
@@ -189,25 +195,43 @@ def text_of(
     losses: Sequence[RecordedLoss] = (),
 ) -> str:
     """Return the text of a marker with these entries, or "" if there are none. If the text would
-    be too long, details of the losses are left out first, and then the last entries.
+    be too long, names of the lockouts are left out first, then details of the losses, and then the
+    last entries.
 
     A lockout is an entry with the additional key ``stalled``, and a loss has ``loses_data`` and
     ``lost``. Earlier versions read what they do not know as an unfinished restart.
     """
     # the message about an unfinished restart advises a start
     unsafe_ids = {record.node.id for record in losses}
-    others = [_entry(restart) for restart in unfinished if restart.node.id not in unsafe_ids]
-    for lockout in lockouts:
-        stalled = {"topics": lockout.topics, "groups": lockout.groups, "rates": lockout.usual_rates}
-        others.append(_entry(lockout) | {"stalled": stalled})
-    for reduce in (_complete, _without_directories, _without_topics, _minimal):
+    restarts = [_entry(restart) for restart in unfinished if restart.node.id not in unsafe_ids]
+    reductions = (_complete, _without_directories, _without_topics, _minimal)
+    for reduce, samples in product(reductions, _ever_smaller(lockouts)):
         reduced = [replace(record, loss=reduce(record.loss)) for record in losses]
-        entries = _loss_entries(reduced) + others
+        entries = [*_loss_entries(reduced), *restarts, *map(_lockout_entry, samples)]
         if len(json.dumps(entries)) <= MAX_MARKER_CHARS:
             break
     while len(text := json.dumps(entries)) > MAX_MARKER_CHARS:
         entries.pop()
     return text if entries else ""
+
+
+def _ever_smaller(lockouts: Sequence[Lockout]) -> Iterator[Sequence[Lockout]]:
+    """Yield the lockouts with fewer and fewer names. In the end, only one has both kinds, which is
+    enough to hold later runs for both."""
+    yield lockouts
+    for count in range(MAX_LOCKOUT_NAMES - 1, 0, -1):
+        lockouts = [
+            item.reduced_to(item.stall.without(item.topics[count:], item.groups[count:]))
+            for item in lockouts
+        ]
+        yield lockouts
+    repeated = [item for item in lockouts if item.topics and item.groups][1:]
+    yield [replace(item, groups=()) if item in repeated else item for item in lockouts]
+
+
+def _lockout_entry(lockout: Lockout) -> dict[str, object]:
+    stalled = {"topics": lockout.topics, "groups": lockout.groups, "rates": lockout.usual_rates}
+    return _entry(lockout) | {"stalled": stalled}
 
 
 def _complete(loss: DataLoss) -> DataLoss:

@@ -233,30 +233,68 @@ def test_hold_for_a_stuck_consumer_ends_and_leaves_no_record_once_it_commits_aga
     assert "an earlier run" not in world.output
 
 
+def add_writes(world, topic, rate, may_write):
+    """Write ``rate`` records a second to each partition for which ``may_write(log, second)``."""
+    logs = world.clients.add_topic(topic, partitions=len(ALL_BROKERS))
+
+    def produce(second):
+        for log in logs:
+            if may_write(log, second):
+                log.end += rate
+
+    world.clients.add_producer(SimpleNamespace(work=produce))
+
+
 @pytest.mark.parametrize(
     ("signals", "exit_code"),
     [((), ExitStatus.ENDED_EARLY), ((Signal(after_stop=1, delay_s=200),), 143)],
     ids=["time limit", "signal soon after the hold"],
 )
-def test_slow_topic_is_reported_while_the_group_stays_recorded(signals, exit_code):
-    """The producer writes 2 records a second to each broker, so its lockout shows after 250 s."""
+@pytest.mark.parametrize("rate", [2, 100], ids=["group first", "topic first"])
+def test_locked_out_topic_and_group_are_both_recorded_and_reported(rate, signals, exit_code):
+    """The group holds the roll after 75 s. The topic needs 250 s or 30 s, depending on its rate."""
     world = world_with_one_locked_out_group("KRaft", unhealthy_time_limit_s=300.0, signals=signals)
-    logs = world.clients.add_topic("slow", partitions=len(ALL_BROKERS))
-
-    def produce(_second):
-        for log in logs:
-            if not was_restarted(world, log.leader):
-                log.end += 2
-
-    world.clients.add_producer(SimpleNamespace(work=produce))
+    add_writes(world, "ledger", rate, is_leader_not_restarted(world))
 
     assert world.run().exit_code == exit_code
 
     (lockout,) = read(world.registry.read_marker())
-    assert lockout.groups == ("shipping",)
-    assert "topic slow" in world.console.errors[0]
-    assert "topic slow" in world.ending.message
+    assert (lockout.topics, lockout.groups) == (("ledger",), ("shipping",))
+    both_kinds = "writes to topic ledger and commits of consumer group shipping"
+    assert any(both_kinds in line and "is held" in line for line in world.console.errors)
+    assert both_kinds in world.ending.message
+    assert "--ignore-clients=ledger,shipping" in world.ending.message
     assert "First check the consumers" not in world.ending.message
+
+
+def test_group_stays_recorded_when_its_evidence_vanishes_during_the_hold():
+    """The operator stops the group's consumers, so it no longer commits on the other brokers."""
+    world = world_with_one_locked_out_group("KRaft", unhealthy_time_limit_s=300.0)
+    add_writes(world, "ledger", 100, is_leader_not_restarted(world))
+    commit_only_if(
+        world.clients.groups["shipping"],
+        lambda _log, second: not world.stops or second < world.stops[0].at + 200,
+    )
+
+    assert_stalled(world, world.run())
+
+    (lockout,) = read(world.registry.read_marker())
+    assert lockout.groups == ("shipping",)
+
+
+def test_topic_that_resumes_during_a_hold_by_a_group_leaves_the_record():
+    world = world_with_one_locked_out_group("KRaft", unhealthy_time_limit_s=300.0)
+
+    def may_write(log, second):
+        return not was_restarted(world, log.leader) or second > world.stops[0].at + 200
+
+    add_writes(world, "ledger", 2, may_write)
+
+    assert_stalled(world, world.run())
+
+    assert "topic ledger" in world.console.errors[0]
+    (lockout,) = read(world.registry.read_marker())
+    assert (lockout.topics, lockout.groups) == ((), ("shipping",))
 
 
 def test_hold_for_one_group_is_extended_to_groups_that_commit_less_often():
@@ -647,6 +685,58 @@ def test_later_run_finishes_after_the_fix_and_clears_the_record(groups):
     assert world.registry.read_marker() == ""
 
 
+def world_with_recorded_topic_and_group(may_write, may_commit, **overrides):
+    world = world_with_lockout_of_broker_2(
+        is_fixed=True, plan=(3,), topics=("ledger",), groups=("shipping",), **overrides
+    )
+    add_writes(world, "ledger", 100, lambda log, _second: may_write or log.leader != 2)
+    commit_only_if(
+        world.clients.groups["shipping"], lambda log, _second: may_commit or log.leader != 2
+    )
+    return world
+
+
+@pytest.mark.parametrize(
+    ("repaired", "stalled"),
+    [("ledger", "shipping"), ("shipping", "ledger")],
+    ids=["topic", "group"],
+)
+def test_repair_of_one_kind_does_not_end_a_lockout_of_both(repaired, stalled):
+    world = world_with_recorded_topic_and_group(repaired == "ledger", repaired == "shipping")
+
+    assert world.run().exit_code == ExitStatus.REFUSED
+
+    assert world.stopped_ids == []
+    assert f"--ignore-clients={stalled}" in world.ending.message
+    assert repaired not in world.ending.message
+    (lockout,) = world.roll.marker.lockouts
+    assert lockout.stall.names == ("ledger", "shipping")
+
+
+@pytest.mark.parametrize("ignored", [(), ("shipping",)], ids=["repaired", "ignored"])
+def test_lockout_of_both_kinds_ends_once_neither_is_left(ignored):
+    world = world_with_recorded_topic_and_group(True, may_commit=not ignored, ignored=ignored)
+
+    assert world.run().exit_code == 0
+    assert not world.roll.marker.lockouts
+
+
+@pytest.mark.parametrize(
+    ("error", "reason"),
+    [(RegistryDenied("denied"), "Describe ACL"), (RegistryUnavailable("late"), "are unreadable")],
+    ids=["denied", "timed out"],
+)
+def test_unreadable_group_beside_a_repaired_topic_is_not_blamed_on_the_broker(error, reason):
+    world = world_with_recorded_topic_and_group(may_write=True, may_commit=True)
+    source = world.registry.offset_source()
+    source.committed = raising(error)
+    world.registry.offset_source = lambda: source
+
+    assert world.run().exit_code == ExitStatus.REFUSED
+    assert reason in world.ending.message
+    assert "--ignore-clients=shipping" in world.ending.message
+
+
 def test_expired_lockout_is_cleared_and_does_not_block_the_run():
     """A recorded lockout expires after three days."""
     world = world_with_lockout_of_broker_2(is_fixed=False, plan=(3,), age=timedelta(days=4))
@@ -802,12 +892,15 @@ def test_lockout_is_kept_while_its_broker_is_stopped():
     assert world.roll.marker.lockouts
 
 
-def test_lockout_of_a_group_ends_although_its_first_offset_reads_fail():
+@pytest.mark.parametrize("topics", [(), ("clicks",)], ids=["alone", "with a topic"])
+def test_lockout_of_a_group_ends_although_its_first_offset_reads_fail(topics):
     """An earlier run recorded the consumer group "shipping" as stalled. It has since recovered.
 
     This run can succeed only if it retries the failed reads and sees the group's new commits.
     """
-    world = world_with_lockout_of_broker_2(is_fixed=True, plan=(3,), groups=("shipping",))
+    world = world_with_lockout_of_broker_2(
+        is_fixed=True, plan=(3,), topics=topics, groups=("shipping",)
+    )
     source = world.registry.offset_source()
     original_committed = source.committed
     errors = [RegistryUnavailable("loading")] * 2

@@ -284,11 +284,17 @@ class TrafficHistory:
             group.renew_baseline(self._partitions)
 
     def has_resumed(self, stall: Stall) -> bool:
-        """Return whether at least half of a stall's traffic flows through its broker again. The
-        other applications may have ended meanwhile."""
-        written = self.written_through.get(stall.broker_id, set()).intersection(stall.topics)
+        """Return whether at least half of a stall's topics, and half of its groups, use its broker
+        again. The other applications may have ended meanwhile."""
+        rest = self.still_stalled(stall)
+        have_topics_resumed = 2 * len(rest.topics) <= len(stall.topics)
+        return have_topics_resumed and 2 * len(rest.groups) <= len(stall.groups)
+
+    def still_stalled(self, stall: Stall) -> Stall:
+        """Return a stall without the topics and groups that use its broker again."""
+        written = self.written_through.get(stall.broker_id, set())
         committing = [name for name in stall.groups if self._commits_on(name, stall.broker_id)]
-        return 2 * (len(written) + len(committing)) >= len(stall.names)
+        return stall.without(topics=written, groups=committing)
 
     def _commits_on(self, name: str, broker_id: int) -> bool:
         group = self._groups.get(name, GroupHistory())

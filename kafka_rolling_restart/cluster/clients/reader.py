@@ -111,7 +111,8 @@ class OffsetReader:
         has_all_partitions = len(self.partitions) == sum(map(len, topics.values()))
         self.is_sampled = not has_all_partitions or len(listed) > len(names)
         self._attempts += 1
-        if is_narrowed and not self.partitions:
+        unread_groups = self._only_groups - groups.keys() - self.deleted - self.denied_groups
+        if unread_groups or (is_narrowed and not self.partitions):
             return  # a group's offsets could not be read, so its topics are not known yet
         if is_list_complete or self._attempts >= MAX_SAMPLE_ATTEMPTS:
             self._focus = focus

@@ -44,6 +44,7 @@ class ClientWatch:
         self._batch_size = 1  # the most brokers of one batch that were in focus
         self._with_baseline: set[int] = set()  # brokers that were in focus before their stop
         self.holds: dict[int, Stall] = {}  # by broker; each lasts until its traffic has resumed
+        self._completed_holds: dict[int, Stall] = {}  # see `_complete_holds`
         self.weak_stalls: list[Stall] = []  # at the last read
         self.rewound_groups: list[str] = []  # at the last read
         self.failure = ""  # why the last read showed nothing
@@ -105,10 +106,30 @@ class ClientWatch:
         for stall in stalls:
             if stall.holds:
                 held = self.holds.setdefault(stall.broker_id, stall)
-                # Slower groups are found later than the group that began the hold. Topics are not
-                # added, because the recovery marker would record them instead of the groups.
+                # Slower groups are found later than the group that began the hold.
                 if not held.topics and set(held.groups) < set(stall.groups):
                     self.holds[stall.broker_id] = replace(held, groups=stall.groups)
+        self._completed_holds = self._complete_holds()
+
+    def _complete_holds(self) -> dict[int, Stall]:
+        """Return the holds, each with the other kind of traffic if that has paused too. It stays
+        there until it resumes, because its evidence vanishes if the broker is stopped by hand."""
+        holds = dict(self.holds)
+        if not holds:
+            return holds
+        earlier = [self.still_stalled(stall) for stall in self._completed_holds.values()]
+        for stall in (*self.recordable_stalls, *earlier):
+            if held := holds.get(stall.broker_id):
+                holds[stall.broker_id] = held.completed_by(stall)
+        return holds
+
+    @property
+    def holds_to_record(self) -> dict[int, Stall]:
+        """The holds as they are recorded and reported: with both kinds, if both have stalled."""
+        return self.holds | self._completed_holds
+
+    def still_stalled(self, stall: Stall) -> Stall:
+        return self._history.still_stalled(stall)
 
     @property
     def undecided_stalls(self) -> list[Stall]:
@@ -121,16 +142,6 @@ class ClientWatch:
         a short wait, but not a record that holds later runs."""
         stalls = find_stalls(self._traffic, MAX_UNDECIDED_S, REBALANCE_S)
         return [stall for stall in stalls if stall.holds]
-
-    @property
-    def later_stalls(self) -> list[Stall]:
-        """The recordable stalls of topics on brokers where groups alone already hold the roll."""
-        held_by_groups = {hold.broker_id for hold in self.holds.values() if not hold.topics}
-        return [
-            stall
-            for stall in self.recordable_stalls
-            if stall.topics and stall.broker_id in held_by_groups
-        ]
 
     @property
     def unused_patterns(self) -> list[str]:

@@ -258,6 +258,23 @@ def test_old_marker_format_is_readable_and_can_hold_a_lockout():
     assert FakeMarkerStore(text_of([BROKER_2_LEFT_DOWN], [lockout])).down_ids(members=()) == [2]
 
 
+@pytest.mark.parametrize(("broker_count", "name_count"), [(5, 5), (12, 2), (17, 1)])
+def test_names_of_lockouts_are_dropped_before_any_broker(broker_count, name_count):
+    """17 brokers fit only if the group of one entry stands for those of the others."""
+    topics = tuple(f"payments.ledger.{number}" for number in range(5))
+    groups = tuple(f"ledger-projector-{number}" for number in range(5))
+    nodes = [Broker(number, f"kafka-{number}.example.com") for number in range(broker_count)]
+    by = "cron on ops1.example.com, pid 1234567"
+    lockouts = [Lockout(node, NOON, by, topics, groups, (123.45,) * 5) for node in nodes]
+
+    stored = read(text_of([], lockouts))
+
+    assert [lockout.node for lockout in stored] == nodes
+    assert {lockout.topics for lockout in stored} == {topics[:name_count]}
+    assert {len(lockout.usual_rates) for lockout in stored} == {name_count}
+    assert stored[0].groups == groups[:name_count]
+
+
 def test_losses_of_a_whole_rack_fit_into_the_marker():
     line = LostLine("log.retention.hours=720", substitute="", intended="log.retention.ms=604800000")
     loss = DataLoss((line,), topics="topics " + "orders, " * 30, log_dirs=("/data",), has_run=True)
