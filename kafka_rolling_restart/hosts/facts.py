@@ -10,7 +10,7 @@ later process has removed the clean shutdown file."""
 import re
 import shlex
 from base64 import b64encode
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib.resources import files
@@ -70,8 +70,9 @@ LISTENER = re.compile(r".*://\[?(.*?)\]?:(\d+)\Z")
 DEFAULT_LOG_DIR = "/tmp/kafka-logs"  # Kafka's own
 ANY_ADDRESS = ("", "0.0.0.0", "::")
 UNKNOWN_DIRS = (
-    "log.dirs or metadata.log.dir has something other than absolute paths, such as a config "
-    "provider's variable. Check that those directories have free space, and survive the restart"
+    "log.dirs or metadata.log.dir is too long, or has something other than absolute paths, such as "
+    "a config provider's variable. Check that those directories have free space, and survive the "
+    "restart"
 )
 
 
@@ -337,30 +338,45 @@ def node_settings(pairs: Iterable[tuple[str, str]]) -> NodeSettings:
     )
 
 
-def data_dirs(pairs: Iterable[tuple[str, str]]) -> tuple[str, ...]:
+def data_dirs(pairs: Sequence[tuple[str, str]]) -> tuple[str, ...]:
     """Return the log directories, including the metadata log's, from the response to `settings`.
     Leave out those that are unknown."""
     return tuple(path for value in _data_dir_values(pairs) for path in _listed(value))
 
 
-def has_unknown_data_dirs(pairs: Iterable[tuple[str, str]]) -> bool:
-    """Return whether the settings have log directories that `data_dirs` leaves out."""
-    return any(value and not _listed(value) for value in _data_dir_values(pairs))
+def has_unknown_data_dirs(pairs: Sequence[tuple[str, str]]) -> bool:
+    """Return whether the file, if it was read, may have directories that `data_dirs` leaves out."""
+    is_cut = "settings_cut" in dict(pairs)
+    return is_cut or any(value and not _listed(value) for value in _data_dir_values(pairs))
 
 
-def _data_dir_values(pairs: Iterable[tuple[str, str]]) -> tuple[str, ...]:
+def was_file_read(pairs: Sequence[tuple[str, str]]) -> bool:
+    """Return whether the settings include those of the properties file, and not only overrides."""
+    return "set" in dict(pairs) and "unread_file" not in dict(pairs)
+
+
+def _data_dir_values(pairs: Sequence[tuple[str, str]]) -> tuple[str, ...]:
     values = _properties(pairs)
-    if not values:  # the file cannot be read
-        return ()
-    logs = values.get("log.dirs") or values.get("log.dir", DEFAULT_LOG_DIR)
+    logs = values.get("log.dirs", "")
+    # Kafka uses log.dir, or its default, only if there is no log.dirs anywhere.
+    if not logs and was_file_read(pairs) and "settings_cut" not in dict(pairs):
+        logs = values.get("log.dir", DEFAULT_LOG_DIR)
     return logs, values.get("metadata.log.dir", "")
 
 
-def volatile_dirs(output: str, directories: Sequence[str]) -> list[str]:
-    """Return the directories that a reboot may empty, from the response to `file_systems`."""
-    types = (value.partition(" ") for key, value in parse(output) if key == "type")
-    in_memory = {path for kind, _, path in types if kind in ("tmpfs", "ramfs")}
-    return [path for path in directories if path in in_memory or f"{path}/".startswith("/tmp/")]
+def file_system_types(output: str) -> dict[str, str]:
+    """Return the type for each directory in the response to `file_systems` that the host found."""
+    lines = (value.partition(" ") for key, value in parse(output) if key == "type")
+    return {path: kind for kind, _, path in lines}
+
+
+def volatile_dirs(directories: Sequence[str], types: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the directories that a reboot may empty, given their `file_system_types`."""
+    return tuple(
+        path
+        for path in directories
+        if types.get(path) in ("tmpfs", "ramfs") or f"{path}/".startswith("/tmp/")
+    )
 
 
 def _properties(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:

@@ -236,7 +236,8 @@ in_container() {
 }
 
 # read_properties DIRECTORY PATH: print the beginning of a file below a directory, as the owner
-MAX_READ=300000 # bytes; see `say_if_unusable` in start_check.sh
+MAX_READ=300000  # bytes
+MAX_WHOLE=262144 # a longer text may be cut: the shell drops line breaks at the end of what was read
 read_properties() {
     # shellcheck disable=SC2016 # the inner shell has the path
     as_owner 2 "$1" sh -c '[ -f "$0" ] && exec head -c "$1" "$0"' "./$2" "$MAX_READ"
@@ -261,26 +262,33 @@ say_settings() {
     # Any user who starts a process chooses the file: it may be huge, or on a dead mount. So only its
     # beginning is read, for 2 s, and no other file of a user after one that took too long.
     text=
+    file_status=1
     find_owner "$1"
     case $late in
         *"<$owner>"*) ;;
         *)
             text=$(read_properties "$origin" "$file")
-            [ $? -lt 124 ] || { late="$late<$owner>" && text=; }
+            file_status=$?
+            [ "$file_status" -lt 124 ] || { late="$late<$owner>" && text=; }
             ;;
     esac
+    [ "$file_status" = 0 ] || say unread_file
     say_set_lines
 }
 
 # say_set_lines: print the few settings in `$text` and `$arguments` that are needed without a JVM, each as
 # one line of a properties file. A name ends at `=`, `:` or a space. All other lines may hold secrets.
+# `settings_cut` means that a missing setting proves nothing.
 say_set_lines() {
     names='node[.]id|broker[.]id|process[.]roles|(metadata[.])?log[.]dirs?|(advertised[.])?listeners'
-    {
+    all_lines=$({
         printf '%s\n\n' "$text" | join_continued_lines # the empty line ends a last line that is continued
         printf '%s\n' "$arguments" | sed 's/\\/&&/g'   # an argument has no escapes
-    } | grep -E "^[[:space:]]*(--override=)?($names)[[:space:]=:]" |
-        tail -n 20 | last_lines 4096 | sed 's/^/set /'
+    } | grep -E "^[[:space:]]*(--override=)?($names)[[:space:]=:]")
+    kept_lines=$(printf '%s\n' "$all_lines" | tail -n 20 | last_lines 4096)
+    [ "$kept_lines" = "$all_lines" ] && [ "${#text}" -le "$MAX_WHOLE" ] || say settings_cut
+    # an empty line shows that the file has none of these settings
+    [ -z "$kept_lines$text" ] || printf '%s\n' "$kept_lines" | sed 's/^/set /'
 }
 
 # Print the logical lines of the properties file on the input, as java.util.Properties reads them. A loop

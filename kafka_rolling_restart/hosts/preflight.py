@@ -11,17 +11,19 @@ from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import Readiness, Unchecked
-from kafka_rolling_restart.hosts.disk_space import DiskSpace, find_full_disks, parse_disk_space
+from kafka_rolling_restart.hosts.disk_space import find_full_disks, parse_disk_space
 from kafka_rolling_restart.hosts.facts import (
     QUERY_TIMEOUT_S,
     UNKNOWN_DIRS,
     are_used_by,
     data_dirs,
     ends_with_login,
+    file_system_types,
     has_unknown_data_dirs,
     node_settings,
     parse,
     volatile_dirs,
+    was_file_read,
 )
 from kafka_rolling_restart.hosts.node import HostedNode
 from kafka_rolling_restart.hosts.probing import Prober
@@ -47,6 +49,15 @@ from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.verdict import Problem
+
+UNREAD_FILE = (
+    "the host could not read the properties file of the running process. Check that its log "
+    "directories have free space, and survive the restart"
+)
+UNMEASURED_DIRS = (
+    "the host could not query the file system of a log directory. Check that each one exists, has "
+    "free space, and survives the restart"
+)
 
 
 @dataclass(frozen=True)
@@ -117,9 +128,9 @@ class HostPreflight:
         unchecked += self._start_check.skipped_checks()
         unchecked += self._node.container.skipped_checks()
 
-        disks = self._measure_disks(visible_jvm, profile)
-        warnings += find_full_disks(disks)
-        unchecked += self._skipped_disks(profile, disks)
+        log_dir_warnings, skipped = self._check_log_dirs(visible_jvm, profile)
+        warnings += log_dir_warnings
+        unchecked += skipped
 
         if outdated := self._prober.check_unit_is_reloaded(units.start_properties):
             if self._node.has_tasks:  # a task may reload the unit
@@ -146,7 +157,7 @@ class HostPreflight:
             change=change,
             stop_timeout_s=self._stop_timeout_s(units),
             no_guard_reason=profile.no_guard_reason or self._down_after_boot_reason(units),
-            unchecked=tuple(unchecked),
+            unchecked=tuple(dict.fromkeys(unchecked)),
             tls=configuration.tls,
             settings=configuration.settings,
             earlier_command_problems=earlier_command_problems,
@@ -199,6 +210,7 @@ class HostPreflight:
         """Add the directories of the node's data and log, which are only for warnings. Also add the
         node's user, who may read them and will run its next process, and find out whether the login
         may act as that user. Never raises."""
+        profile = replace(profile, unknown_dirs_reason=UNREAD_FILE)  # if a query fails
         with suppress(SshError):
             pairs = parse(self._queries.send(QUERY_TIMEOUT_S, "settings", pid))
             owner = dict(pairs).get("owner", "")
@@ -209,18 +221,10 @@ class HostPreflight:
                 Account(uid=owner.partition(" ")[0], name=dict(pairs).get("user", "")),
                 is_main_process=units.start_properties.get("MainPID") == str(pid),
             )
-            if self._owner_queries.uses_sudo and not data_dirs(pairs):  # the file may be private
+            if self._owner_queries.uses_sudo and not was_file_read(pairs):  # it may be private
                 pairs = parse(self._owner_queries.send(QUERY_TIMEOUT_S, "settings", pid))
-            directories = data_dirs(pairs)
-            profile = replace(
-                profile, data_dirs=directories, has_unknown_data_dirs=has_unknown_data_dirs(pairs)
-            )
-            directories = self._node.container.host_paths(directories)
-            if self._node.reboots and directories:
-                output = self._owner_queries.send(
-                    QUERY_TIMEOUT_S, "file_systems", owner, *directories
-                )
-                profile = replace(profile, volatile_dirs=tuple(volatile_dirs(output, directories)))
+            reason = self._unknown_dirs_reason(pairs)
+            profile = replace(profile, data_dirs=data_dirs(pairs), unknown_dirs_reason=reason)
             settings = node_settings(pairs)
             log_dirs = self._node.container.host_paths(settings.log_dirs)
             settings = replace(settings, log_dirs=log_dirs)
@@ -230,23 +234,60 @@ class HostPreflight:
                     profile = replace(profile, log_dirs=settings.log_dirs)
         return profile
 
-    def _measure_disks(self, jvm: Jvm | None, profile: Profile) -> list[DiskSpace]:
-        """Return the disk space of the log directories that can be measured. Never raises."""
+    def _unknown_dirs_reason(self, pairs: Sequence[tuple[str, str]]) -> str:
+        """Return why the response to `settings` may not locate all log directories, or nothing."""
+        if not was_file_read(pairs):
+            return self._owner_queries.obstacle or UNREAD_FILE
+        has_relative_dirs = not all(path.startswith("/") for path in data_dirs(pairs))
+        return UNKNOWN_DIRS if has_unknown_data_dirs(pairs) or has_relative_dirs else ""
+
+    # The log directories
+
+    def _check_log_dirs(
+        self, jvm: Jvm | None, profile: Profile
+    ) -> tuple[list[Problem], list[Unchecked]]:
+        """Return the warnings about the log directories, and what was skipped. Never raises."""
+        full_disks, are_all_measured = self._find_full_disks(jvm, profile)
+        volatile_data, are_all_types_known = self._find_volatile_data(profile)
+        reasons = [profile.unknown_dirs_reason]
+        if not are_all_measured or not are_all_types_known:
+            reasons.append(self._owner_queries.obstacle or UNMEASURED_DIRS)
+        skipped = [Unchecked(LOG_DIRS, reason) for reason in reasons if reason]
+        return [*full_disks, *volatile_data], skipped
+
+    def _find_full_disks(self, jvm: Jvm | None, profile: Profile) -> tuple[list[Problem], bool]:
+        """Return the warnings about full disks, and whether each absolute path was measured."""
         directories = [path for path in profile.data_dirs if path.startswith("/")]
         if jvm is None or not directories:
-            return []
-        try:
-            output = self._owner_queries.send(QUERY_TIMEOUT_S, "disk_space", jvm.pid, *directories)
-        except SshError:  # it is only for a warning
-            return []
-        return parse_disk_space(output)
+            return [], True
+        disks = parse_disk_space(self._try_query("disk_space", jvm.pid, *directories))
+        return list(find_full_disks(disks)), len(disks) >= len(directories)
 
-    def _skipped_disks(self, profile: Profile, disks: Sequence[DiskSpace]) -> Iterator[Unchecked]:
-        if len(disks) < len(profile.data_dirs) and self._owner_queries.obstacle:
-            yield Unchecked(LOG_DIRS, self._owner_queries.obstacle)
-        has_relative_dirs = not all(path.startswith("/") for path in profile.data_dirs)
-        if profile.has_unknown_data_dirs or has_relative_dirs:
-            yield Unchecked(LOG_DIRS, UNKNOWN_DIRS)
+    def _find_volatile_data(self, profile: Profile) -> tuple[list[Problem], bool]:
+        """Return the warning about data that a reboot may delete, if any, and whether the file
+        system of each absolute path is known."""
+        host_paths = self._node.container.host_paths(profile.data_dirs)
+        directories = [path for path in host_paths if path.startswith("/")]
+        if not self._node.reboots or not directories:
+            return [], True
+        types = file_system_types(self._try_query("file_systems", profile.owner, *directories))
+        warnings = []
+        if volatile := volatile_dirs(directories, types):
+            text = (
+                f"--reboot may delete its data: {', '.join(volatile)} is under /tmp or on tmpfs. "
+                "Move it to a persistent disk first, or restart without --reboot"
+            )
+            warnings.append(Problem(text, code="reboot-loses-data", is_urgent=True))
+        return warnings, all(path in types for path in directories)
+
+    def _try_query(self, name: str, *arguments: object) -> str:
+        """Return the response to a query that is only for a warning, or "" if it fails."""
+        try:
+            return self._owner_queries.send(QUERY_TIMEOUT_S, name, *arguments)
+        except SshError:
+            return ""
+
+    # The stop
 
     def _stop_timeout_s(self, units: _Units) -> float | None:
         """Return after how long the stop command kills the process; None if never or not known."""
@@ -283,7 +324,6 @@ class HostPreflight:
         self, units: _Units, process: HostProcess, profile: Profile, kills_at_logout: bool
     ) -> Iterator[Problem]:
         yield from self._node.container.find_data_loss()
-        yield from self._find_volatile_data(profile)
         yield from self._find_dependent_units(units)
         if self._node.process_query.unit:  # without a unit, a start may run as long as the node
             yield from self._find_earlier_commands("start")
@@ -294,15 +334,6 @@ class HostPreflight:
             dies_at_logout=kills_at_logout and units.start_unit is None,
             user_id=profile.owner.partition(" ")[0],
         )
-
-    def _find_volatile_data(self, profile: Profile) -> Iterator[Problem]:
-        """Warn about data that a reboot may delete."""
-        if profile.volatile_dirs:
-            text = (
-                f"--reboot may delete its data: {', '.join(profile.volatile_dirs)} is under /tmp "
-                "or on tmpfs. Move it to a persistent disk first, or restart without --reboot"
-            )
-            yield Problem(text, code="reboot-loses-data", is_urgent=True)
 
     def _find_dependent_units(self, units: _Units) -> Iterator[Problem]:
         """Warn about units that stop with the node, and that its start does not bring back."""

@@ -21,9 +21,7 @@ class Profile:
     """The directories of the node's partitions, if its process certainly uses them."""
     data_dirs: tuple[str, ...] = ()
     """The log directories in its properties file, including that of the metadata log."""
-    has_unknown_data_dirs: bool = False
-    """Whether the file has further ones, for example from a config provider."""
-    volatile_dirs: tuple[str, ...] = ()
-    """The data directories that --reboot may empty."""
+    unknown_dirs_reason: str = ""
+    """The reason why there may be further ones, such as a config provider or an unreadable file."""
     no_guard_reason: str = ""
     """The reason why the guard cannot work on this host."""

@@ -157,8 +157,8 @@ may_be_replaced() {
         exit 1' "$release" "$(next_release)"
 }
 
-# join_continued_lines: join the lines of each command in a script, but not those of different commands
-join_continued_lines() {
+# join_continued_commands: join the lines of each command in a script, but not those of different commands
+join_continued_commands() {
     sed -e :next -e '/\\$/{$!N;}' \
         -e 's/\([^;&|[:space:]]\)[[:space:]]*\\\n[[:space:]]*\([^;&|[:space:]]\)/\1 \2/' -e 't next' -e 'P;D'
 }
@@ -170,7 +170,7 @@ prelude_names_file() (
     scripts=$(say "$unit_prelude" | tr ' ' '\n' | grep '^/')
     # shellcheck disable=SC2086 # the paths
     { say "$unit_prelude" && as_owner 2 / grep -hsIF -B 20 -D skip -e "${unit_file##*/}" -- /dev/null $scripts; } |
-        join_continued_lines | grep -F -e "${unit_file##*/}" | grep -qv kafka-storage
+        join_continued_commands | grep -F -e "${unit_file##*/}" | grep -qv kafka-storage
 )
 
 # is_new_file PATH: is the unit's file another one than PATH, which the process has read? If the path is the

@@ -257,13 +257,12 @@ find_next_start() {
     find_javas "$1" "$2"
 }
 
-# say_if_unusable: is `$text` not the whole properties file? The lines after a cut would look lost. The
-# limit is below MAX_READ, because the shell drops line breaks at the end of what was read.
+# say_if_unusable: is `$text` not the whole properties file? The lines after a cut would look lost.
 say_if_unusable() {
     if [ -z "$text" ]; then
         say unchecked "its properties file${unit_file:+ $unit_file} cannot be read"
     else
-        [ "${#text}" -gt 262144 ] && say unchecked "its properties file is larger than 256 KiB"
+        [ "${#text}" -gt "$MAX_WHOLE" ] && say unchecked "its properties file is larger than 256 KiB"
     fi
 }
 

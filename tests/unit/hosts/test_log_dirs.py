@@ -5,13 +5,15 @@ import shutil
 import subprocess
 import sys
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.facts import (
+    DEFAULT_LOG_DIR,
     UNKNOWN_DIRS,
     NodeSettings,
     are_used_by,
@@ -20,6 +22,8 @@ from kafka_rolling_restart.hosts.facts import (
     parse,
 )
 from kafka_rolling_restart.hosts.host import Host
+from kafka_rolling_restart.hosts.preflight import UNMEASURED_DIRS, UNREAD_FILE
+from kafka_rolling_restart.hosts.start_check.response import LOG_DIRS
 from kafka_rolling_restart.model.broker import CommandResult, Jvm
 from tests.support.fakes.shell import FakeShell
 from tests.support.local.query_script import SHELLS, run_in_shell, run_query
@@ -28,7 +32,7 @@ CLEAN_SHUTDOWN_FILE = ".kafka_cleanshutdown"
 # Like a broker, this program locks a file in each log directory while it runs.
 LOCKING_PROGRAM = """
     import fcntl, sys
-    files = [open(name + "/.lock", "w") for name in sys.argv[2:]]
+    files = [open(name + "/.lock", "w") for name in sys.argv[2:] if name.startswith("/")]
     for file in files:
         fcntl.lockf(file, fcntl.LOCK_EX)
     print("ready", flush=True)
@@ -40,7 +44,8 @@ class FakeBroker:
     """A process that is named java, has a properties file and holds the locks of its log
     directories."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, overrides: Sequence[str] = ()) -> None:
+        self._overrides = overrides
         self.log_dirs = [str(directory / "it's a dir!"), str(directory / "second")]
         for log_dir in self.log_dirs:
             Path(log_dir).mkdir()
@@ -60,7 +65,7 @@ class FakeBroker:
             (Path(log_dir) / CLEAN_SHUTDOWN_FILE).unlink(missing_ok=True)
         script = textwrap.dedent(LOCKING_PROGRAM)
         self._process = subprocess.Popen(
-            [self._program, "-S", "-c", script, self.properties, *self.log_dirs],
+            [self._program, "-S", "-c", script, self.properties, *self.log_dirs, *self._overrides],
             env={**os.environ, "PYTHONHOME": sys.base_prefix},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -232,3 +237,73 @@ def test_unknown_log_directory_is_reported_as_unchecked(broker, lines, is_unchec
     broker.write_properties(*lines)
     reasons = [check.reason for check in preflight_for_reboot(broker).unchecked]
     assert (UNKNOWN_DIRS in reasons) == is_unchecked
+
+
+def unchecked_log_dirs(readiness):
+    return [check.reason for check in readiness.unchecked if check.subject == LOG_DIRS]
+
+
+def warns_about_kafkas_default(readiness):
+    return any(DEFAULT_LOG_DIR in warning.text for warning in readiness.warnings)
+
+
+@pytest.mark.parametrize("override", ["broker.id=1", f"log.dir={DEFAULT_LOG_DIR}"])
+def test_unread_file_is_not_mistaken_for_kafkas_default(tmp_path, override):
+    broker = FakeBroker(tmp_path, overrides=["--override", override])
+    broker.properties.unlink()
+    try:
+        readiness = preflight_for_reboot(broker)
+    finally:
+        broker.stop()
+
+    assert not warns_about_kafkas_default(readiness)
+    assert unchecked_log_dirs(readiness) == [UNREAD_FILE]
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["log.dirs=\\", *(f"  /data/{'x' * 80}/{n},\\" for n in range(60)), "", "node.id=1"],
+        ["node.id=1"] * 20,
+    ],
+    ids=["60 long paths", "many later lines"],
+)
+def test_cut_response_is_not_mistaken_for_kafkas_default(broker, lines):
+    broker.write_properties(*lines)
+    readiness = preflight_for_reboot(broker)
+
+    assert not warns_about_kafkas_default(readiness)
+    assert unchecked_log_dirs(readiness) == [UNKNOWN_DIRS]
+
+
+@pytest.mark.parametrize("text", ["node.id=1", "zookeeper.connect=127.0.0.1:2181"])
+def test_kafkas_default_applies_to_a_whole_file_without_log_directories(broker, text):
+    broker.properties.write_text(text)
+    assert warns_about_kafkas_default(preflight_for_reboot(broker))
+
+
+@pytest.mark.parametrize("raises", [True, False], ids=["SSH error", "no result"])
+@pytest.mark.parametrize(
+    ("query", "reasons"),
+    [
+        (None, []),
+        ("settings", [UNREAD_FILE]),
+        ("disk_space", [UNMEASURED_DIRS]),
+        ("file_systems", [UNMEASURED_DIRS]),
+    ],
+)
+def test_failed_query_about_log_directories_is_reported_as_unchecked(
+    broker, query, reasons, raises
+):
+    class FailingShell(RealShell):
+        def run(self, command, limit, **options):
+            if command != f"sh -s {query}":
+                return super().run(command, limit, **options)
+            if raises:
+                raise SshError("timed out", sent=True)
+            return CommandResult(command, status=0, answer="end", seconds=0.1)
+
+    host = Host(FailingShell(), "stop", "start", while_stopped={"--reboot": "reboot"})
+    readiness = host.preflight(Jvm(start_ms=0, uptime_ms=0, pid=broker.pid))
+
+    assert unchecked_log_dirs(readiness) == reasons

@@ -109,7 +109,19 @@ def test_arguments_are_neither_continued_nor_unescaped():
     assert settings == facts.NodeSettings(node_id=4, log_dirs=("/b\\t\\",))
 
 
-@pytest.mark.parametrize("name", ["ssl.key.password=", "ssl.key.password: ", "# ssl.key.password="])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "ssl.key.password=",
+        "ssl.key.password: ",
+        "ssl.key.password ",
+        "ssl.key.password\t= ",
+        "# ssl.key.password=",
+        "!ssl.key.password=",
+        "listener.name.SASL_SSL.scram-sha-512.sasl.jaas.config=",
+        "plugin.secret:",
+    ],
+)
 def test_password_after_a_stray_backslash_stays_on_the_host(name):
     response = read_settings(f"log.dirs=/a,\\\n{name}hunter2")
 

@@ -168,6 +168,23 @@ def test_root_is_used_only_for_the_main_process_of_the_unit(main_pid: int, uses_
     assert bool(shell.scripts) == uses_sudo
 
 
+@pytest.mark.parametrize("entries", [NOPASSWD_FOR_ALL, ""], ids=["sudo", "restricted login"])
+def test_override_does_not_hide_a_private_properties_file(entries: str) -> None:
+    """The SSH user sees only the override. Kafka's own check is complete in both cases."""
+    shell = SudoHost(entries, owner="unread_file\nset broker.id=1\nowner 999 999\nuser kafka")
+    complete_check = (0, RESPONSES_AS_OWNER["configuration"])
+    shell.responses[query_script("configuration", 77, "", "", "kafka")] = complete_check
+    readiness = preflight(shell)
+
+    if entries:
+        assert [warning.code for warning in readiness.warnings] == ["disk-nearly-full"]
+        assert readiness.unchecked == ()
+    else:
+        (line,) = describe_unchecked([readiness])
+        assert LOG_DIRS in line
+        assert "ALL=(kafka) NOPASSWD: /bin/sh" in line
+
+
 def test_the_user_of_the_node_needs_no_sudo() -> None:
     """The SSH user also has uid 1000. ``shell.scripts`` lists the scripts run through sudo."""
     shell = SudoHost(NOPASSWD_FOR_ALL, owner="owner 1000 1000\nuser ops")
