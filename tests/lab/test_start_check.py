@@ -224,6 +224,10 @@ CASES = [
         verdict="refused",
         reason="is not a directory",
     ),
+    case(
+        "quoted log directory", 'log.dirs="{dir}/data"', verdict="refused", reason="relative path"
+    ),
+    case("relative log directory", "log.dirs=data", verdict="ok"),
     case("another node's data", "node.id=11", verdict="refused", reason="belongs to node 1"),
     # TLS
     case(

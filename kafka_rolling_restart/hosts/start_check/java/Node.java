@@ -10,6 +10,7 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.stream.Stream;
 
 /** The node's running process, and what the check can see of its surroundings. */
 final class Node {
@@ -113,6 +114,15 @@ final class Node {
         } catch (IOException | InvalidPathException unknown) {
             return null;
         }
+    }
+
+    /**
+     * Return whether a relative path certainly leads to nothing. A start script may leave the unit's
+     * working directory, so the path must also be missing from that of the running process.
+     */
+    boolean lacksRelative(Path path) {
+        return Stream.of(directory, process.resolve("cwd"))
+                .allMatch(base -> Files.isDirectory(base) && Files.notExists(base.resolve(path)));
     }
 
     /** Return when the properties file last changed (ms), or now if the check cannot tell. */

@@ -210,7 +210,9 @@ public final class StartCheck {
         Path meta = directory.resolve("meta.properties");
         String problem = "";
         if (!directory.isAbsolute()) {
-            return;
+            if (needsFormat && node.has("access") && node.lacksRelative(meta)) {
+                problem = "is a relative path (quotes are part of a value), and no formatted directory is there";
+            }
         } else if (Files.isRegularFile(directory)) {
             problem = "is not a directory";
         } else if (Files.isReadable(meta)) {
