@@ -72,14 +72,14 @@ def read_client_properties(name: str) -> KafkaAccess:
 
     Raises `UsageError` for a file that cannot be read, or a setting that is wrong or not supported.
     """
-    properties: dict[str, str] = {}
+    mistakes: list[str] = []
     try:
         properties = parse_properties(read_text(name))
+        mistakes += _mistakes(properties)
         access = _access(Settings(properties), f"{name}: {JAAS}")
-        return replace(access, warnings=tuple(f"{name}: {line}" for line in _mistakes(properties)))
+        return replace(access, warnings=tuple(f"{name}: {line}" for line in mistakes))
     except UsageError as error:
-        text = "; ".join([f"{name}: {error}", *_mistakes(properties)])
-        raise UsageError(text, code=error.code) from error
+        raise UsageError("; ".join([f"{name}: {error}", *mistakes]), code=error.code) from error
 
 
 def _access(settings: Settings, login: str) -> KafkaAccess:
@@ -102,7 +102,7 @@ def _access(settings: Settings, login: str) -> KafkaAccess:
         return _kerberos(settings, tls, login)
     if mechanism == OAUTH:
         return _oauth(settings, tls, login)
-    options = _login_options(settings[JAAS], MODULES[mechanism], ("username", "password"))
+    options = _login_options(settings, MODULES[mechanism], ("username", "password"))
     user = Login(login, options["username"], Secret(options["password"]))
     has_token = MODULES[mechanism] == SCRAM and options.get("tokenauth", "").lower() == "true"
     return KafkaAccess(tls, user, mechanism, has_token)
@@ -117,7 +117,7 @@ def _oauth(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
     try:
         options = {}
         if settings[JAAS] or needed:
-            options = _login_options(settings[JAAS], MODULES[OAUTH], needed)
+            options = _login_options(settings, MODULES[OAUTH], needed)
         if not url:
             raise _invalid(TOKEN_URL, "missing: client credentials are required to request a token")
     except UsageError:
@@ -186,8 +186,7 @@ def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
             "or dnf install gcc krb5-devel python3-devel)",
             code="sasl-package-missing",
         ) from error
-    text = settings[JAAS]
-    options = _login_options(text, MODULES[KERBEROS]) if text else {}
+    options = _login_options(settings, MODULES[KERBEROS]) if settings[JAAS] else {}
     service = settings[SERVICE] or options.get("serviceName")
     if not service:
         raise _invalid(SERVICE, "missing: use the same value as the brokers, such as kafka")
@@ -214,7 +213,7 @@ def _mistakes(properties: Mapping[str, str]) -> Iterator[str]:
         )
     elif properties.keys() & set(KNOWN_SETTINGS):
         yield "without security.protocol, TLS and authentication are off: set it to SASL_SSL or SSL"
-    elif properties and not misspellings and not any(map(_is_for_a_client, properties)):
+    elif not misspellings and not any(map(_is_for_a_client, properties)):
         yield "it has no client setting, so TLS and authentication are off. Is it the right file?"
 
 
@@ -237,15 +236,18 @@ def _invalid(setting: str, reason: str) -> UsageError:
     return UsageError(f"{setting}: {reason}", code=INVALID)
 
 
-def _login_options(text: str, module: str, needed: Sequence[str] = ()) -> dict[str, str]:
+def _login_options(settings: Settings, module: str, needed: Sequence[str] = ()) -> dict[str, str]:
     """Return the options in sasl.jaas.config. No error shows a part of this setting: any part may
     be the password."""
+    text = settings[JAAS]
     login = parse_jaas(text)
     if (
         login is None
         or login.name.rpartition(".")[2] != module.rpartition(".")[2]
         or not all(login.options.get(name) for name in needed)
     ):
+        if causes := settings.empty_references(JAAS, CLIENT_ID, CLIENT_SECRET):
+            raise UsageError("; ".join(causes), code=INVALID)
         values = "".join(f' {name}="{name.upper()}"' for name in needed)
         form = f"`{module} required{values};`"
         if not text:
@@ -266,7 +268,8 @@ def _tls(settings: Settings) -> Tls:
 
     def passphrase() -> Secret:
         if not settings["ssl.key.password"]:
-            raise UsageError("the key is encrypted: set ssl.key.password", code="tls-file-unusable")
+            causes = settings.empty_references("ssl.key.password") or ["set ssl.key.password"]
+            raise UsageError(f"the key is encrypted: {causes[0]}", code="tls-file-unusable")
         return Secret(settings["ssl.key.password"])
 
     trusted = _pem(settings, "ssl.truststore", "certificates")
@@ -298,9 +301,13 @@ def _pem(settings: Settings, store: str, part: str, trusted: Pem | None = None) 
             f"or PKCS12, and set {store}.type accordingly",
             code="command-config-unsupported",
         )
-    if store == "ssl.keystore":
-        return load_key_store(where, location, password, settings["ssl.key.password"], trusted)
-    return load_trust_store(where, location, password)
+    try:
+        if store == "ssl.keystore":
+            return load_key_store(where, location, password, settings["ssl.key.password"], trusted)
+        return load_trust_store(where, location, password)
+    except UsageError as error:
+        causes = settings.empty_references(f"{store}.password", "ssl.key.password")
+        raise UsageError("; ".join([str(error), *causes]), code=error.code) from error
 
 
 def _restore_line_breaks(text: str) -> str:

@@ -65,6 +65,7 @@ class Settings:
     def __init__(self, properties: Mapping[str, str]) -> None:
         self._properties = properties
         self._names = set(properties.get("config.providers", "").replace(",", " ").split())
+        self._empty_references: dict[str, str] = {}  # by setting, among those that were resolved
         # each file is read once: it may be a pipe
         read_properties = cache(_provider_properties)
         read_content = cache(_provider_text)
@@ -84,6 +85,8 @@ class Settings:
         def resolve(reference: re.Match[str]) -> str:
             nonlocal size
             value = self._resolve(setting, reference)
+            if not value.strip():
+                self._empty_references[setting] = first_word(reference[0])
             size += len(value)
             if size > TEXT_LIMIT:
                 reason = "references expand beyond the 1 MiB limit. Check them"
@@ -91,6 +94,15 @@ class Settings:
             return value
 
         return REFERENCE.sub(resolve, self._properties.get(setting, default)).strip()
+
+    def empty_references(self, *settings: str) -> list[str]:
+        """Return a message for each of these settings in which a lookup has resolved a reference
+        to nothing. That may be intended, so it serves only to explain a failure."""
+        return [
+            f"{setting}: {reference} is empty. Store the value there"
+            for setting, reference in self._empty_references.items()
+            if setting in settings
+        ]
 
     def _resolve(self, setting: str, reference: re.Match[str]) -> str:
         name, *parts = reference[1].split(":", 2)
@@ -120,14 +132,20 @@ class Settings:
 
 
 def _provider_properties(path: Path) -> dict[str, str]:
-    data = read_limited(path, TEXT_LIMIT, code=INVALID)
-    try:
-        text = data.decode("utf-8-sig")  # Kafka reads this file as UTF-8, unlike the main one
-    except UnicodeDecodeError:
-        text = data.decode("iso-8859-1")
-    return parse_properties(text)
+    return parse_properties(_read_provider_file(path))
 
 
 def _provider_text(path: Path) -> str:
-    text = read_limited(path, TEXT_LIMIT, code=INVALID).decode("utf-8", "replace")
-    return text.replace("\r\n", "\n")
+    """The line break that `echo` or an editor adds at the end is not a part of the value."""
+    return _read_provider_file(path).replace("\r\n", "\n").rstrip("\n")
+
+
+def _read_provider_file(path: Path) -> str:
+    data = read_limited(path, TEXT_LIMIT, code=INVALID)
+    if b"\0" in data:
+        reason = "this file is in UTF-16, or is not text. Save it as UTF-8"
+        raise UsageError(f"{path}: {reason}", code=INVALID)
+    try:
+        return data.decode("utf-8-sig")  # Kafka reads these files as UTF-8, unlike the main one
+    except UnicodeDecodeError:
+        return data.decode("iso-8859-1")

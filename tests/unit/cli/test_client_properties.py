@@ -3,6 +3,7 @@
 import os
 import ssl
 from collections.abc import Sequence
+from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -232,6 +233,48 @@ def test_a_provider_file_is_read_as_utf_8_if_it_is_valid(tmp_path: Path, encodin
 
     assert login is not None
     assert login.password.reveal() == "é"
+
+
+def properties_with_password_file(directory: Path, content: bytes) -> list[str]:
+    (directory / "password").write_bytes(content)
+    jaas = f'{PLAIN_MODULE} required username="a" password="${{dir:{directory}:password}}";'
+    return [*PROVIDERS, *sasl_properties(jaas, "PLAIN")]
+
+
+@pytest.mark.parametrize("form", ["{}\n", "{}\r\n", "\ufeff{}"], ids=["echo", "CRLF", "BOM"])
+def test_password_file_is_read_without_what_an_editor_adds(tmp_path: Path, form: str) -> None:
+    password = f" {SECRET} "
+    lines = properties_with_password_file(tmp_path, form.format(password).encode())
+    assert read_properties(tmp_path, *lines).login.password.reveal() == password
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        (SECRET.encode("utf-16"), "/password: this file is in UTF-16"),
+        (SECRET.encode("utf-16-be"), "/password: this file is in UTF-16"),
+        (b"", ":password} is empty"),
+        (b"\n", ":password} is empty"),
+    ],
+)
+def test_unusable_password_file_is_named(tmp_path: Path, content: bytes, cause: str) -> None:
+    message = str(usage_error_for(tmp_path, *properties_with_password_file(tmp_path, content)))
+
+    assert f"{tmp_path}{cause}" in message
+    assert "must have the form" not in message
+
+
+def test_empty_password_file_of_a_store_is_named_only_if_the_store_does_not_open(tmp_path):
+    stores = Path(__file__).parents[2] / "support" / "samples" / "stores"
+    (tmp_path / "password").touch()
+
+    def lines(store, name):
+        password = f"{store}.password=${{dir:{tmp_path}:password}}"
+        return [*PROVIDERS, "security.protocol=SSL", f"{store}.location={stores / name}", password]
+
+    assert read_properties(tmp_path, *lines("ssl.truststore", "trust.jks")).tls is not None
+    error = usage_error_for(tmp_path, *lines("ssl.keystore", "client.p12"))
+    assert f"{tmp_path}:password}} is empty" in str(error)
 
 
 def test_references_in_ignored_settings_are_not_resolved(tmp_path: Path) -> None:
@@ -535,8 +578,11 @@ def test_unreadable_or_binary_file_is_a_usage_error(tmp_path: Path) -> None:
 
 
 def test_plaintext_ignores_tls_settings(tmp_path: Path) -> None:
-    # An empty file gives the default access, which is plaintext.
-    assert read_properties(tmp_path) == KafkaAccess()
+    # An empty file gives the default access, which is plaintext, with a warning.
+    access = read_properties(tmp_path)
+    assert replace(access, warnings=()) == KafkaAccess()
+    (warning,) = access.warnings
+    assert "TLS and authentication are off" in warning
     assert read_properties(tmp_path, "ssl.truststore.location=/no/file").tls is None
 
 
