@@ -9,7 +9,7 @@ before the stop, and ended just when the broker took over its partitions again. 
    regular group has missed as many there, while it still commits everywhere else; or
 3. the cluster has only one steady topic, and that has had no writes there.
 
-Any other such silence gets a warning.
+Other such silence usually gets a warning. A topic whose producer may have moved on gets none.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -307,6 +307,19 @@ def test_lockout_of_two_streams_applications_can_be_recorded_early(is_locked_out
     assert not harness.holds
 
 
+def test_usual_pause_of_groups_that_commit_once_a_minute_is_neither_awaited_nor_recorded():
+    groups = [Group(name, "orders", every_s=60) for name in ("billing", "search")]
+    harness = ClientWatchHarness([Keyed("orders")], groups)
+    harness.check_until(time_s=300)
+    assert harness.watch.renew_baseline().groups == 2
+    harness.restart(broker_id=1, wait_s=30)
+
+    for _ in range(12):
+        assert not harness.watch.undecided_stalls
+        assert not harness.watch.recordable_stalls
+        harness.check_until(time_s=harness.cluster.now + 10)
+
+
 def test_hold_for_groups_is_not_widened_by_a_slow_topic():
     """The topic takes 250 s to miss 500 records. It holds the roll once the groups are repaired."""
     repaired_at = ELECTED_AT + 400

@@ -1,9 +1,12 @@
 """A restarted broker is still judged if it gets its leadership or its metadata late."""
 
+from dataclasses import replace
+
 import pytest
 
 from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
-from kafka_rolling_restart.roll import marker
+from kafka_rolling_restart.roll import marker, open_checks
+from kafka_rolling_restart.roll.wait import wait_for_health
 from tests.simulation.schedule import KRAFT, ZOOKEEPER, BrokerBehaviour, Signal
 from tests.support.samples.properties_files import OPERATOR_FILE
 from tests.support.worlds.file_world import (
@@ -293,6 +296,41 @@ def test_wait_after_the_health_checks_ends_with_the_response_or_after_30_s(delay
 
     assert min_s <= seconds_until_recovered(world) <= max_s
     assert ("could not be compared" in world.output) == (delay_s > 30)
+
+
+def test_health_is_checked_again_between_a_long_wait_for_offsets_and_the_next_stop():
+    world = cluster_with_slow_offsets(OLD_OFFSET, delay_s=5000, plan_size=2)
+
+    assert world.run().exit_code == 0
+
+    second_stop_at = world.stops[1].at
+    last_check_at = max(began for began, _ended in world.checks if began < second_stop_at)
+    assert second_stop_at - last_check_at < 20
+
+
+def test_wait_for_health_keeps_its_arguments_when_a_suspected_loss_repeats_it(monkeypatch):
+    roll = single_replica_cluster(OLD_OFFSET, check_count=12).make_roll()
+    closed = iter([False, True])
+    monkeypatch.setattr(open_checks, "close", lambda _roll: next(closed))
+    events = []
+    check = roll.watch.check
+
+    def record_check(position):
+        events.append(set(position.postponed))
+        return check(position)
+
+    roll.watch.check = record_check
+
+    wait_for_health(
+        roll,
+        replace(roll.rule, count=1),
+        postponed=[3],
+        before_streak=lambda: events.append("election"),
+        will_be_repeated=lambda: True,
+    )
+
+    assert events == [{3}, "election"] * 2
+    assert roll.progress.rolling_since is None  # the end of the last wait would set it
 
 
 def test_offsets_of_a_deleted_topic_are_not_awaited_after_the_health_checks():
