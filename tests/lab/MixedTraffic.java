@@ -12,7 +12,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Five applications in one JVM, each with its own client and mostly Kafka's default settings.
+ * Six applications in one JVM, each with its own client and mostly Kafka's default settings.
  * The first argument is a properties file that says how to connect, and the others name the
  * applications to run.
  */
@@ -32,6 +32,7 @@ public class MixedTraffic {
         }
         Map<String, Application> applications = new HashMap<>();
         applications.put("orders", () -> produce("orders", true, 100));
+        applications.put("clicks", () -> produce("clicks", true, 20));
         applications.put("logs", () -> produce("logs", false, 1000));
         applications.put("payments", () -> produceInTransactions("payments"));
         applications.put("billing", () -> consume("billing", List.of("orders", "payments"), 5_000));

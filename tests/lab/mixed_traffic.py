@@ -19,8 +19,8 @@ from .settings import SECURE_PORT, Settings
 
 # `java` compiles a source file itself. Debian's and Ubuntu's JRE has the module for that.
 SOURCE = Path(__file__).with_name("MixedTraffic.java")
-PARTITIONS = {"orders": 6, "logs": 6, "payments": 3}
-GROUPS = ("billing", "archive")
+PARTITIONS = {"orders": 6, "logs": 6, "payments": 3, "clicks": 6}
+USUAL_APPLICATIONS = ("orders", "logs", "payments", "billing", "archive")
 USER = "application"
 PASSWORD = "application-secret"
 PERMISSIONS: list[Acl] = [
@@ -40,7 +40,7 @@ def secure_connection(lab: KraftLab) -> str:
 
 @contextmanager
 def mixed_traffic(
-    lab: BaseLab, connection: str, names: Sequence[str] = (*PARTITIONS, *GROUPS)
+    lab: BaseLab, connection: str, names: Sequence[str] = USUAL_APPLICATIONS
 ) -> Iterator[Daemon]:
     """Run the Java clients with the properties in ``connection``. ``names`` selects producers by
     their topic, and consumers by their group. The `with` block begins once all are working."""

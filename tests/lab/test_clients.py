@@ -4,6 +4,7 @@ import re
 import shlex
 import time
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 import pytest
 
@@ -11,6 +12,7 @@ from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinato
 
 from .cache import on_labs
 from .command import ExitCode, run_printed_command
+from .host import Host
 from .kraft import KraftLab
 from .mixed_traffic import (
     misconfigured,
@@ -118,15 +120,19 @@ def preferred_coordinator(lab: KraftLab, group: str) -> int:
     return replicas[coordinator_partition(group, len(replicas))][0]
 
 
+def hosts_with_coordinator_later(lab: KraftLab, group: str) -> list[Host]:
+    """Without its coordinator, a group would stop everywhere. The quorum leader is always last."""
+    later_ids = (preferred_coordinator(lab, group), lab.quorum_leader())
+    return sorted(lab.hosts, key=lambda host: host.id in later_ids)
+
+
 @pytest.mark.usefixtures("one_group_on_its_own_listener")
 def test_lockout_of_one_group_stops_at_the_first_broker_and_the_roll_resumes(
     kraft_lab: KraftLab,
 ) -> None:
     """After its restart, a broker advertises a wrong port to one consumer group. The producers are
     not affected."""
-    # Without its coordinator, the group would stop everywhere. The quorum leader is always last.
-    later_ids = (preferred_coordinator(kraft_lab, "billing"), kraft_lab.quorum_leader())
-    hosts = sorted(kraft_lab.hosts, key=lambda host: host.id in later_ids)
+    hosts = hosts_with_coordinator_later(kraft_lab, "billing")
     order = ",".join(str(host.id) for host in hosts)
     arguments = ("-t", "lab", "--no-confirm", "--watch-clients", "--unhealthy-time-limit", "60")
 
@@ -150,3 +156,42 @@ def test_lockout_of_one_group_stops_at_the_first_broker_and_the_roll_resumes(
     assert resumed.exit_code == 0
     assert "has resumed" in resumed.output
     assert kraft_lab.observer.nodes_with_new_pid() == [1, 2, 3]
+
+
+def test_resume_waits_for_the_group_if_only_the_producer_was_repaired(kraft_lab: KraftLab) -> None:
+    """A wrong advertised port locks out a producer and an unrelated group. Each is then repaired by
+    moving it to the other listener."""
+    plaintext = f"bootstrap.servers={kraft_lab.bootstrap}"
+    secure = secure_connection(kraft_lab)
+    with ExitStack() as stack:
+        stack.enter_context(mixed_traffic(kraft_lab, plaintext, names=["orders", "payments"]))
+        producer = stack.enter_context(mixed_traffic(kraft_lab, secure, names=["clicks"]))
+        group = stack.enter_context(mixed_traffic(kraft_lab, secure, names=["billing"]))
+        hosts = hosts_with_coordinator_later(kraft_lab, "billing")
+        mistakes = {host: wrong_advertised_port(host) for host in hosts}
+        stack.enter_context(misconfigured(kraft_lab, mistakes))
+        order = ",".join(str(host.id) for host in hosts)
+        options = ("--watch-clients", "--unhealthy-time-limit", "60", "--broker-ids", order)
+
+        held = kraft_lab.run("-t", "lab", "--no-confirm", *options, timeout=ROLL_TIMEOUT)
+        print(held.output)
+        assert held.code == STALLED
+        assert "--ignore-clients=clicks,billing" in held.last_message
+
+        resume = shlex.split(held.commands[-1])
+        resume = [*resume[resume.index("-t") :], "--check-interval", "1"]
+        producer.kill()
+        stack.enter_context(mixed_traffic(kraft_lab, plaintext, names=["clicks"]))
+        half_repaired = kraft_lab.run(*resume, timeout=ROLL_TIMEOUT)
+        print(half_repaired.output)
+        assert half_repaired.exit_code == ExitCode.ENDED_EARLY
+        assert "consumer group billing" in half_repaired.last_message
+        assert "clicks" not in half_repaired.last_message
+        assert kraft_lab.observer.nodes_with_new_pid() == [hosts[0].id]
+
+        group.kill()
+        stack.enter_context(mixed_traffic(kraft_lab, plaintext, names=["billing"]))
+        repaired = kraft_lab.run(*resume, timeout=ROLL_TIMEOUT)
+        print(repaired.output)
+        assert repaired.exit_code == 0
+        assert kraft_lab.observer.nodes_with_new_pid() == [1, 2, 3]

@@ -32,6 +32,7 @@ def host(kraft_lab):
     [
         (CONFLICTING_SETTING, "Only one of inter.broker.listener.name and"),
         ("log.dirs={0}/data,{0}/empty", "empty is not formatted"),
+        ('log.dirs="{0}/data"', "is a relative path"),
     ],
 )
 def test_broker_that_could_not_start_again_is_not_stopped(kraft_lab, host, line, expected_error):

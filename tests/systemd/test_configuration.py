@@ -9,6 +9,7 @@ import pytest
 from tests.support.clusters.systemd_runs import temporarily_edited
 
 from ..lab.command import ExitCode
+from . import units
 from .fleet import Fleet, Node
 from .rootfs import OPERATOR, SERVICE_USER
 
@@ -113,3 +114,30 @@ def test_restricted_login_gets_the_sudoers_line_that_allows_the_check(
         result = fleet.roll("--broker-ids", "2", "--dry-run")
     assert result.exit_code == 0, result.output
     assert "[configuration-unchecked]" not in result.output
+
+
+def test_override_does_not_hide_the_disks_of_a_private_file(fleet: Fleet, node: Node) -> None:
+    """The SSH user sees the override on the command line, but reads the file only through sudo."""
+    command = f"{units.START} {node.properties} --override broker.id={node.id}"
+    drop_in = f"[Service]\nExecStart=\nExecStart={command}\n"
+    node.system.write(f"etc/systemd/system/{node.unit}.service.d/override.conf", drop_in)
+    node.system.run(f"systemctl daemon-reload; systemctl restart {node.unit}")
+    fleet.wait_healthy()
+    dry_run = ("--broker-ids", "2", "--dry-run", "--reboot")
+    log_dirs = node.system.run(f"grep '^log.dirs=' {node.properties}").strip()
+    node.system.run(f"mount -t tmpfs -o size=1m full {NEW_DIRECTORY}")
+    node.system.run(f"head -c 1000K /dev/zero > {NEW_DIRECTORY}/segment")
+
+    try:
+        with with_sudoers(node, FULL_SUDO):
+            ordinary = fleet.roll(*dry_run)
+            with with_setting(node, f"{log_dirs},{NEW_DIRECTORY}"):
+                with_full_disk = fleet.roll(*dry_run, "--no-configuration-check")
+    finally:
+        node.system.run(f"umount {NEW_DIRECTORY}")
+
+    print(ordinary.output, with_full_disk.output)
+    assert ordinary.exit_code == 0
+    assert "partly checked" not in ordinary.output
+    assert "/tmp/kafka-logs" not in ordinary.output
+    assert f"{NEW_DIRECTORY} is 98% full" in with_full_disk.output
