@@ -194,12 +194,13 @@ class ClientChecks:
         self._update_records()
         self._update_marker()
         reasons = []
-        for stall in self._holds:
+        holds = self._holds
+        for stall in holds:
             key = f"clients {stall.broker_id}"
             reasons.append(Reason(key, _describe(self._roll, stall), code=STALLED))
             text = f"{_describe(self._roll, stall)}. The next stop is held"
-            if stall is self._holds[0]:
-                text += f". {advice(self._roll, self._holds, is_running=True)}"
+            if stall is holds[0]:
+                text += f". {advice(self._roll, holds, is_running=True)}"
             if stall.topics and stall.groups:  # warn again when the second kind is found
                 key += " with both kinds"
             self._roll.warn_once(text, code=STALLED, key=key, is_urgent=True)
@@ -258,7 +259,7 @@ class ClientChecks:
             if stall != self._recorded.get(broker_id):
                 marker.add_lockout(self._roll.brokers[broker_id], stall)
         for broker_id in self._recorded.keys() - holds.keys():
-            marker.remove_lockout(broker_id)
+            marker.withdraw_lockout(broker_id)
         self._recorded = dict(holds)
         if holds:
             marker.store()  # again, if the last write has failed

@@ -92,6 +92,8 @@ class RecoveryMarker:
     ) -> None:
         self.unfinished = tuple(unfinished)
         self.lockouts = tuple(lockouts)
+        # For each lockout that this run has added: the record of an earlier run that it replaced.
+        self._replaced_lockouts: dict[int, Lockout | None] = {}
         self._losses = {record.node.id: record for record in losses}
         self._write = write
         self._by = by
@@ -143,12 +145,24 @@ class RecoveryMarker:
         self.store()
 
     def add_lockout(self, node: Broker, stall: Stall) -> None:
-        """Record a few of the names of a stall. Never raises."""
+        """Record a few of the names of a stall. If an earlier run has recorded topics or groups
+        there and the stall has none, they are kept. Never raises."""
+        recorded = next((item for item in self.lockouts if item.node.id == node.id), None)
+        if earlier := self._replaced_lockouts.setdefault(node.id, recorded):
+            stall = stall.completed_by(earlier.stall)
         topics = stall.topics[:MAX_LOCKOUT_NAMES]
         groups = stall.groups[:MAX_LOCKOUT_NAMES]
         rates = tuple(round(rate, 2) for rate in stall.usual_rates[:MAX_LOCKOUT_NAMES])
         lockout = Lockout(node, datetime.now().astimezone(), self._by, topics, groups, rates)
         self.lockouts = (*(other for other in self.lockouts if other.node.id != node.id), lockout)
+        self.store()
+
+    def withdraw_lockout(self, node_id: int) -> None:
+        """Undo `add_lockout`. The traffic of an earlier run's record has yet to be seen. Never
+        raises."""
+        earlier = self._replaced_lockouts.pop(node_id, None)
+        others = [lockout for lockout in self.lockouts if lockout.node.id != node_id]
+        self.lockouts = (*others, earlier) if earlier else tuple(others)
         self.store()
 
     def remove_lockout(self, node_id: int) -> None:

@@ -267,10 +267,30 @@ def test_locked_out_topic_and_group_are_both_recorded_and_reported(rate, signals
     assert "First check the consumers" not in world.ending.message
 
 
-def test_group_stays_recorded_when_its_evidence_vanishes_during_the_hold():
+def test_group_is_recorded_if_the_run_is_ended_at_the_first_warning_about_a_topic():
+    """The group has not yet paused for longer than a rebalance could take."""
+    world = world_with_one_locked_out_group("KRaft", signals=(Signal(after_stop=1, delay_s=110),))
+    add_writes(world, "ledger", 100, is_leader_not_restarted(world))
+
+    assert world.run().exit_code == 143
+
+    assert not any(stall.groups for stall in world.roll.clients.recordable_stalls)
+    (lockout,) = read(world.registry.read_marker())
+    assert lockout.stall.names == ("ledger", "shipping")
+
+
+def is_repaired_after(world, seconds):
+    """Let a client fail on restarted brokers, until that long after the first stop."""
+    return lambda log, second: (
+        not was_restarted(world, log.leader) or second > world.stops[0].at + seconds
+    )
+
+
+@pytest.mark.parametrize("repair_s", [250, 5000], ids=["topic repaired", "nothing repaired"])
+def test_group_stays_recorded_when_its_evidence_vanishes_during_the_hold(repair_s):
     """The operator stops the group's consumers, so it no longer commits on the other brokers."""
     world = world_with_one_locked_out_group("KRaft", unhealthy_time_limit_s=300.0)
-    add_writes(world, "ledger", 100, is_leader_not_restarted(world))
+    add_writes(world, "ledger", 100, is_repaired_after(world, repair_s))
     commit_only_if(
         world.clients.groups["shipping"],
         lambda _log, second: not world.stops or second < world.stops[0].at + 200,
@@ -280,15 +300,12 @@ def test_group_stays_recorded_when_its_evidence_vanishes_during_the_hold():
 
     (lockout,) = read(world.registry.read_marker())
     assert lockout.groups == ("shipping",)
+    assert world.stopped_ids == [1]
 
 
 def test_topic_that_resumes_during_a_hold_by_a_group_leaves_the_record():
     world = world_with_one_locked_out_group("KRaft", unhealthy_time_limit_s=300.0)
-
-    def may_write(log, second):
-        return not was_restarted(world, log.leader) or second > world.stops[0].at + 200
-
-    add_writes(world, "ledger", 2, may_write)
+    add_writes(world, "ledger", 2, is_repaired_after(world, 200))
 
     assert_stalled(world, world.run())
 
@@ -735,6 +752,29 @@ def test_unreadable_group_beside_a_repaired_topic_is_not_blamed_on_the_broker(er
     assert world.run().exit_code == ExitStatus.REFUSED
     assert reason in world.ending.message
     assert "--ignore-clients=shipping" in world.ending.message
+
+
+@pytest.mark.parametrize("repair_s", [150, 5000], ids=["hold ends", "hold lasts"])
+def test_new_hold_for_the_topic_does_not_erase_the_recorded_group(repair_s):
+    """The group is already stalled during this run's baseline, so only the record knows of it."""
+    world = make_world("KRaft")
+    make_roll = world.make_roll
+
+    def with_lockout():
+        roll = make_roll()
+        at = datetime.now().astimezone()
+        roll.marker.lockouts = (Lockout(Broker(1, "n1"), at, "cron", ("ledger",), ("shipping",)),)
+        return roll
+
+    world.make_roll = with_lockout
+    add_writes(world, "ledger", 100, is_repaired_after(world, repair_s))
+    commit_only_if(world.clients.groups["shipping"], lambda log, _second: log.leader != 1)
+
+    assert_stalled(world, world.run())
+
+    assert world.stopped_ids == [1]
+    (lockout,) = read(world.registry.read_marker())
+    assert lockout.stall.names == ("ledger", "shipping")
 
 
 def test_expired_lockout_is_cleared_and_does_not_block_the_run():

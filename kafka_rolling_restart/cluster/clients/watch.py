@@ -44,7 +44,7 @@ class ClientWatch:
         self._batch_size = 1  # the most brokers of one batch that were in focus
         self._with_baseline: set[int] = set()  # brokers that were in focus before their stop
         self.holds: dict[int, Stall] = {}  # by broker; each lasts until its traffic has resumed
-        self._completed_holds: dict[int, Stall] = {}  # see `_complete_holds`
+        self._other_kinds: dict[int, Stall] = {}  # see `_find_other_kinds`
         self.weak_stalls: list[Stall] = []  # at the last read
         self.rewound_groups: list[str] = []  # at the last read
         self.failure = ""  # why the last read showed nothing
@@ -101,6 +101,9 @@ class ClientWatch:
         for stall in list(self.holds.values()):
             if self._history.has_resumed(stall):
                 del self.holds[stall.broker_id]
+                other_kind = self._other_kinds.pop(stall.broker_id, None)
+                if other_kind and not self._history.has_resumed(other_kind):
+                    self.holds[stall.broker_id] = other_kind
         stalls = find_stalls(self._traffic)
         self.weak_stalls = [stall for stall in stalls if not stall.holds]
         for stall in stalls:
@@ -109,24 +112,30 @@ class ClientWatch:
                 # Slower groups are found later than the group that began the hold.
                 if not held.topics and set(held.groups) < set(stall.groups):
                     self.holds[stall.broker_id] = replace(held, groups=stall.groups)
-        self._completed_holds = self._complete_holds()
+        self._other_kinds = self._find_other_kinds() if self.holds else {}
 
-    def _complete_holds(self) -> dict[int, Stall]:
-        """Return the holds, each with the other kind of traffic if that has paused too. It stays
-        there until it resumes, because its evidence vanishes if the broker is stopped by hand."""
-        holds = dict(self.holds)
-        if not holds:
-            return holds
-        earlier = [self.still_stalled(stall) for stall in self._completed_holds.values()]
-        for stall in (*self.recordable_stalls, *earlier):
-            if held := holds.get(stall.broker_id):
-                holds[stall.broker_id] = held.completed_by(stall)
-        return holds
+    def _find_other_kinds(self) -> dict[int, Stall]:
+        """Return the groups that have paused where topics hold the roll, and vice versa. They stay
+        until they resume, because their evidence vanishes if the operator stops them."""
+        earlier = map(self.still_stalled, self._other_kinds.values())
+        other_kinds = {}
+        for stall in (*earlier, *self.undecided_stalls):
+            held = self.holds.get(stall.broker_id, stall)
+            other_kind = stall.without(
+                topics=stall.topics if held.topics else (),
+                groups=stall.groups if held.groups else (),
+            )
+            if other_kind.names:
+                other_kinds[stall.broker_id] = other_kind
+        return other_kinds
 
     @property
     def holds_to_record(self) -> dict[int, Stall]:
         """The holds as they are recorded and reported: with both kinds, if both have stalled."""
-        return self.holds | self._completed_holds
+        return {
+            broker_id: hold.completed_by(self._other_kinds.get(broker_id, hold))
+            for broker_id, hold in self.holds.items()
+        }
 
     def still_stalled(self, stall: Stall) -> Stall:
         return self._history.still_stalled(stall)
