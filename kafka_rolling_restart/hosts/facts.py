@@ -365,18 +365,18 @@ def _data_dir_values(pairs: Sequence[tuple[str, str]]) -> tuple[str, ...]:
 
 
 def file_system_types(output: str) -> dict[str, str]:
-    """Return the type for each directory in the response to `file_systems` that the host found."""
+    """Return the type for each directory in the response to `file_systems` or `disk_space`."""
     lines = (value.partition(" ") for key, value in parse(output) if key == "type")
     return {path: kind for kind, _, path in lines}
 
 
-def volatile_dirs(directories: Sequence[str], types: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the directories that a reboot may empty, given their `file_system_types`."""
-    return tuple(
+def volatile_dirs(types: Mapping[str, str]) -> list[str]:
+    """Return the directories that a reboot may empty, given the file system type of each."""
+    return [
         path
-        for path in directories
-        if types.get(path) in ("tmpfs", "ramfs") or f"{path}/".startswith("/tmp/")
-    )
+        for path, kind in types.items()
+        if kind in ("tmpfs", "ramfs") or f"{path}/".startswith("/tmp/")
+    ]
 
 
 def _properties(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:

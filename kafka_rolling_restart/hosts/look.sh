@@ -506,7 +506,7 @@ file_systems() {
 } 2> /dev/null
 
 # disk_space PID DIRECTORY...: the block size, and the total, free and available blocks of the file system of
-# each, as the process sees it
+# each, and its type, as the process sees it
 disk_space() {
     find_owner "/proc/$1"
     origin=/proc/$1/root
@@ -516,7 +516,8 @@ disk_space() {
         shift
         set -- "$@" ".$directory"
     done
-    as_owner 2 "$origin" stat -f -c 'blocks %S %b %f %a %n' -- "$@"
+    as_owner 2 "$origin" stat -f -c 'blocks %S %b %f %a %n
+type %T %n' -- "$@"
 } 2> /dev/null
 
 # log COMMAND UNIT INVOCATION DIRECTORY SECONDS OWNER [PATTERN]: the end of a node's log: from the command, if

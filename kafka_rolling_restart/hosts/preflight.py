@@ -247,38 +247,35 @@ class HostPreflight:
         self, jvm: Jvm | None, profile: Profile
     ) -> tuple[list[Problem], list[Unchecked]]:
         """Return the warnings about the log directories, and what was skipped. Never raises."""
-        full_disks, are_all_measured = self._find_full_disks(jvm, profile)
-        volatile_data, are_all_types_known = self._find_volatile_data(profile)
+        warnings: list[Problem] = []
         reasons = [profile.unknown_dirs_reason]
-        if not are_all_measured or not are_all_types_known:
-            reasons.append(self._owner_queries.obstacle or UNMEASURED_DIRS)
-        skipped = [Unchecked(LOG_DIRS, reason) for reason in reasons if reason]
-        return [*full_disks, *volatile_data], skipped
-
-    def _find_full_disks(self, jvm: Jvm | None, profile: Profile) -> tuple[list[Problem], bool]:
-        """Return the warnings about full disks, and whether each absolute path was measured."""
         directories = [path for path in profile.data_dirs if path.startswith("/")]
-        if jvm is None or not directories:
-            return [], True
-        disks = parse_disk_space(self._try_query("disk_space", jvm.pid, *directories))
-        return list(find_full_disks(disks)), len(disks) >= len(directories)
+        if jvm is not None and directories:
+            output = self._try_query("disk_space", jvm.pid, *directories)
+            disks = parse_disk_space(output)
+            warnings += find_full_disks(disks)
+            types = self._file_system_types(directories, output, profile.owner)
+            warnings += _find_volatile_data(types)
+            if len(disks) < len(directories) or not all(types.values()):
+                reasons.append(self._owner_queries.obstacle or UNMEASURED_DIRS)
+        return warnings, [Unchecked(LOG_DIRS, reason) for reason in reasons if reason]
 
-    def _find_volatile_data(self, profile: Profile) -> tuple[list[Problem], bool]:
-        """Return the warning about data that a reboot may delete, if any, and whether the file
-        system of each absolute path is known."""
-        host_paths = self._node.container.host_paths(profile.data_dirs)
-        directories = [path for path in host_paths if path.startswith("/")]
-        if not self._node.reboots or not directories:
-            return [], True
-        types = file_system_types(self._try_query("file_systems", profile.owner, *directories))
-        warnings = []
-        if volatile := volatile_dirs(directories, types):
-            text = (
-                f"--reboot may delete its data: {', '.join(volatile)} is under /tmp or on tmpfs. "
-                "Move it to a persistent disk first, or restart without --reboot"
-            )
-            warnings.append(Problem(text, code="reboot-loses-data", is_urgent=True))
-        return warnings, all(path in types for path in directories)
+    def _file_system_types(
+        self, directories: Sequence[str], disk_space_output: str, owner: str
+    ) -> dict[str, str]:
+        """Return the type for the host path of each directory, or "" if it is unknown. That matters
+        only for --reboot."""
+        container = self._node.container
+        if not self._node.reboots or not (host_paths := container.host_paths(directories)):
+            return {}
+        types = file_system_types(self._try_query("file_systems", owner, *host_paths))
+        # Only root may search an engine's directory of volumes, but a container sees its own.
+        types_in_container = file_system_types(disk_space_output) if container.exists else {}
+        return {
+            host_path: types.get(host_path) or types_in_container.get(f".{path}", "")
+            for path in directories
+            for host_path in container.host_paths([path])
+        }
 
     def _try_query(self, name: str, *arguments: object) -> str:
         """Return the response to a query that is only for a warning, or "" if it fails."""
@@ -374,3 +371,13 @@ class HostPreflight:
     def _is_running(self, pattern: str) -> bool:
         """Return whether the host shows a process whose command line matches."""
         return ("found", "0") in parse(self._queries.send(QUERY_TIMEOUT_S, "command_runs", pattern))
+
+
+def _find_volatile_data(types: Mapping[str, str]) -> Iterator[Problem]:
+    """Warn about data that a reboot may delete, given the file system type of each directory."""
+    if directories := volatile_dirs(types):
+        text = (
+            f"--reboot may delete its data: {', '.join(directories)} is under /tmp or on tmpfs. "
+            "Move it to a persistent disk first, or restart without --reboot"
+        )
+        yield Problem(text, code="reboot-loses-data", is_urgent=True)

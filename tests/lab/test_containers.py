@@ -75,6 +75,23 @@ def test_upgrade_that_keeps_the_properties_file_succeeds(container_lab: Containe
     assert container_lab.observer.nodes_with_new_pid() == [2]
 
 
+def test_log_directory_that_only_the_container_can_reach_is_checked_for_a_reboot(
+    container_lab: ContainerLab,
+) -> None:
+    """Like a named volume in the engine's private directory, its path on the host leads nowhere."""
+    host = container_lab.host(2)
+    host.service.reads_configuration = True
+    data = host.directory / "data"
+    moved = data.rename(host.directory / "moved")
+    try:
+        result = roll(container_lab, *COMMANDS, "--broker-ids", "2", "--dry-run", "--reboot")
+    finally:
+        moved.rename(data)
+
+    assert result.exit_code == 0, result.output
+    assert "did not check the log directories" not in result.output
+
+
 def test_documented_podman_commands_restart_a_broker(container_lab: ContainerLab) -> None:
     arguments = shlex.split(recipe_block("podman stop", "containers.rst"))
     commands = arguments[arguments.index("--stop-command") :]

@@ -211,7 +211,9 @@ public final class StartCheck {
         String problem = "";
         if (!directory.isAbsolute()) {
             if (needsFormat && node.has("access") && node.lacksRelative(meta)) {
-                problem = "is a relative path (quotes are part of a value), and no formatted directory is there";
+                boolean isQuoted = directory.toString().matches("[\"'].*");
+                problem = "is a relative path that is missing or not formatted"
+                        + (isQuoted ? ", because Kafka reads the quotes as a part of it" : "");
             }
         } else if (Files.isRegularFile(directory)) {
             problem = "is not a directory";
