@@ -69,8 +69,9 @@ def help_text(capsys: pytest.CaptureFixture[str]) -> str:
 
 def test_the_readme_is_short_and_begins_with_install_dry_run_demo_and_tests() -> None:
     assert len(README.splitlines()) <= 140
-    lines = [line for block in manual.literal_blocks(README) for line in block if line]
-    install, dry_run, *scripts = lines[:4]
+    first_screen = "\n".join(README.partition(".. image::")[0].splitlines()[:30])
+    lines = [line for block in manual.literal_blocks(first_screen) for line in block if line]
+    install, dry_run, *scripts = lines
     assert install == "pipx install ."
     assert dry_run.endswith(" --dry-run")
     assert scripts == ["tests/demo", "tests/run"]
