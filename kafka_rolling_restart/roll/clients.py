@@ -293,7 +293,10 @@ class ClientChecks:
         """Return what to do about the stalls that hold the roll, or "" if there are none."""
         if not self._holds:
             return ""
-        return advice(self._roll, self._holds)
+        # The record may also have a kind of traffic that only an earlier run has found.
+        recorded = {lockout.node.id: lockout.stall for lockout in self._roll.marker.lockouts}
+        stalls = [hold.completed_by(recorded.get(hold.broker_id, hold)) for hold in self._holds]
+        return advice(self._roll, stalls)
 
 
 def _describe(roll: Roll, stall: Stall) -> str:

@@ -1,5 +1,6 @@
 """--watch-clients stops a roll that locks the clients out, and lets a good roll finish."""
 
+import re
 from dataclasses import replace
 from datetime import datetime, timedelta
 from types import SimpleNamespace
@@ -286,21 +287,33 @@ def is_repaired_after(world, seconds):
     )
 
 
-@pytest.mark.parametrize("repair_s", [250, 5000], ids=["topic repaired", "nothing repaired"])
-def test_group_stays_recorded_when_its_evidence_vanishes_during_the_hold(repair_s):
-    """The operator stops the group's consumers, so it no longer commits on the other brokers."""
-    world = world_with_one_locked_out_group("KRaft", unhealthy_time_limit_s=300.0)
+def world_with_stalled_topic_and_group_that_ends(repair_s, group_ends_s):
+    """The group stops on the restarted broker first, and later on all others too."""
+    world = world_with_one_locked_out_group("KRaft", unhealthy_time_limit_s=300.0, plan_size=1)
     add_writes(world, "ledger", 100, is_repaired_after(world, repair_s))
     commit_only_if(
         world.clients.groups["shipping"],
-        lambda _log, second: not world.stops or second < world.stops[0].at + 200,
+        lambda _log, second: not world.stops or second < world.stops[0].at + group_ends_s,
     )
+    return world
+
+
+def test_job_that_ends_during_a_brief_hold_by_a_topic_does_not_prolong_the_hold():
+    world = world_with_stalled_topic_and_group_that_ends(repair_s=130, group_ends_s=100)
+
+    assert world.run().exit_code == 0
+
+    assert "consumer group shipping stopped" in world.console.errors[0]
+    assert not read(world.registry.read_marker())
+
+
+def test_group_stays_recorded_if_its_consumers_are_stopped_during_the_hold():
+    world = world_with_stalled_topic_and_group_that_ends(repair_s=5000, group_ends_s=200)
 
     assert_stalled(world, world.run())
 
     (lockout,) = read(world.registry.read_marker())
     assert lockout.groups == ("shipping",)
-    assert world.stopped_ids == [1]
 
 
 def test_topic_that_resumes_during_a_hold_by_a_group_leaves_the_record():
@@ -775,6 +788,7 @@ def test_new_hold_for_the_topic_does_not_erase_the_recorded_group(repair_s):
     assert world.stopped_ids == [1]
     (lockout,) = read(world.registry.read_marker())
     assert lockout.stall.names == ("ledger", "shipping")
+    assert re.search(r"--ignore-clients=\S*shipping", world.ending.message)
 
 
 def test_expired_lockout_is_cleared_and_does_not_block_the_run():

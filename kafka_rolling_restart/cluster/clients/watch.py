@@ -101,9 +101,6 @@ class ClientWatch:
         for stall in list(self.holds.values()):
             if self._history.has_resumed(stall):
                 del self.holds[stall.broker_id]
-                other_kind = self._other_kinds.pop(stall.broker_id, None)
-                if other_kind and not self._history.has_resumed(other_kind):
-                    self.holds[stall.broker_id] = other_kind
         stalls = find_stalls(self._traffic)
         self.weak_stalls = [stall for stall in stalls if not stall.holds]
         for stall in stalls:
@@ -116,7 +113,8 @@ class ClientWatch:
 
     def _find_other_kinds(self) -> dict[int, Stall]:
         """Return the groups that have paused where topics hold the roll, and vice versa. They stay
-        until they resume, because their evidence vanishes if the operator stops them."""
+        until they resume, because their evidence vanishes if the operator stops them. A pause is
+        worth a record while the hold lasts, but is too little to prolong the hold."""
         earlier = map(self.still_stalled, self._other_kinds.values())
         other_kinds = {}
         for stall in (*earlier, *self.undecided_stalls):
