@@ -4,11 +4,13 @@ The tool's threads are greenlets on this clock. Only one runs at a time, until i
 so every run of a schedule is deterministic.
 """
 
+import threading
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from concurrent.futures import ALL_COMPLETED, Future
 from contextlib import contextmanager
 from functools import partial
 from heapq import heappop, heappush
+from itertools import count
 from typing import Any, TypeVar
 
 from greenlet import getcurrent, greenlet
@@ -34,14 +36,42 @@ class SimulationTimeout(BaseException):
     """The tool was still running at `SIMULATION_TIMEOUT_S`."""
 
 
-class SimulatedFuture(Future[V]):
-    """The result of a thread. `result` waits on the simulated clock."""
+class SimulatedThread(Future[V]):
+    """A thread, and its result. `result` waits on the simulated clock."""
 
-    clock: "WorldClock"
+    def __init__(self, clock: "WorldClock", call: Callable[[], V]) -> None:
+        super().__init__()
+        self.clock = clock
+        self.call = call
+        self.worker: Worker | None = None  # from when it first runs
 
     def result(self, timeout: float | None = None) -> V:
         self.clock.wait([self], timeout)
         return super().result(0)
+
+
+class Worker(greenlet):
+    """A greenlet that runs one thread after another. A new greenlet for each thread would add
+    over a tenth to a simulation's time."""
+
+    thread: SimulatedThread[Any] | None = None
+
+    def run(self) -> None:
+        while True:
+            self.thread.clock.run_thread(self.thread)
+            self.thread = None
+            IDLE.workers.append(self)
+            self.parent.switch()
+
+
+class IdleWorkers(threading.local):
+    """A greenlet belongs to the real thread that made it."""
+
+    def __init__(self) -> None:
+        self.workers: list[Worker] = []
+
+
+IDLE = IdleWorkers()
 
 
 class SimulatedLock:
@@ -93,8 +123,9 @@ class WorldClock(StrictAttributes, Threads):
         self.is_killed = False  # the tool was killed, so its calls to this clock raise `Killed`
         self.suspended_until = 0.0  # all of the tool's threads are suspended until then
         self._events: list[tuple[float, int, Callable[[], None]]] = []
-        self._count = 0  # numbers the events, so that simultaneous ones run in order
-        self._threads: set[greenlet] = set()
+        self._numbers = count()  # for the events, so that simultaneous ones run in order
+        # in the order of their starts, because the order of a set differs from run to run
+        self._threads: dict[SimulatedThread[Any], None] = {}
 
     def now(self) -> float:
         if self.is_killed:
@@ -104,16 +135,14 @@ class WorldClock(StrictAttributes, Threads):
     def sleep(self, seconds: float) -> None:
         if self.is_killed:
             raise Killed
-        thread = getcurrent()
-        if thread in self._threads:
+        if thread := self._current_thread():
             self.call_later(max(seconds, 0), partial(self._resume, thread))
             self._pause(thread)
         else:
             self._run_events_until(self.time + max(seconds, 0), lambda: False)
 
     def call_later(self, seconds: float, event: Callable[[], None]) -> None:
-        self._count += 1
-        heappush(self._events, (self.time + seconds, self._count, event))
+        heappush(self._events, (self.time + seconds, next(self._numbers), event))
 
     def suspend_tool(self, seconds: float) -> None:
         """Suspend the whole tool while time passes, as if its machine were asleep."""
@@ -130,7 +159,8 @@ class WorldClock(StrictAttributes, Threads):
                 self.time = max(until, self.time)
                 break
             at, _, event = heappop(self._events)
-            self.time = max(at, self.time)
+            if at > self.time:  # most events are due at once, and `StrictAttributes` is slow
+                self.time = at
             event()
         if self.time > SIMULATION_TIMEOUT_S:
             raise SimulationTimeout
@@ -143,23 +173,24 @@ class WorldClock(StrictAttributes, Threads):
     def start_thread(self, call: Callable[[], V]) -> "Future[V]":
         if reason := self.no_threads():
             raise RuntimeError(reason)
-        future: SimulatedFuture[V] = SimulatedFuture()
-        future.clock = self
-
-        def work() -> None:
-            try:
-                future.set_result(call())
-            except BaseException as error:
-                future.set_exception(error)
-            finally:
-                self._threads.discard(thread)
-
-        thread = greenlet(work)
-        while thread.parent is not None and thread.parent in self._threads:
-            thread.parent = thread.parent.parent
-        self._threads.add(thread)
+        thread = SimulatedThread(self, call)
+        self._threads[thread] = None
         self.call_later(0, partial(self._resume, thread))
-        return future
+        return thread
+
+    def run_thread(self, thread: SimulatedThread[V]) -> None:
+        """Make a thread's call. Only its `Worker` calls this."""
+        try:
+            thread.set_result(thread.call())
+        except BaseException as error:
+            thread.set_exception(error)
+        finally:
+            self._threads.pop(thread, None)
+
+    def _current_thread(self) -> SimulatedThread[Any] | None:
+        """Return the thread that is running, or None for the tool's main thread."""
+        thread = getattr(getcurrent(), "thread", None)
+        return thread if thread in self._threads else None
 
     def wait(
         self,
@@ -172,9 +203,9 @@ class WorldClock(StrictAttributes, Threads):
         futures = set(futures)
         pending = [future for future in futures if not future.done()]
         needed = _completions_needed(len(pending), len(futures), return_when)
-        thread = getcurrent()
+        thread = self._current_thread()
         until = self.time + (SIMULATION_TIMEOUT_S if limit is None else max(limit, 0.0))
-        is_paused = bool(needed) and thread in self._threads
+        is_paused = bool(needed) and thread is not None
 
         def wake() -> None:
             nonlocal is_paused
@@ -191,7 +222,7 @@ class WorldClock(StrictAttributes, Threads):
         if needed:
             for future in pending:
                 future.add_done_callback(on_future_done)
-        if thread not in self._threads:
+        if thread is None:
             self._run_events_until(until, lambda: needed <= 0)
         elif is_paused:
             self.call_later(until - self.time, wake)
@@ -199,39 +230,40 @@ class WorldClock(StrictAttributes, Threads):
         done = {future for future in futures if future.done()}
         return done, futures - done
 
-    def _resume(self, thread: greenlet) -> None:
+    def _resume(self, thread: SimulatedThread[Any]) -> None:
         """Run a thread until it pauses or exits. If the tool is suspended, run it afterwards."""
         remaining_s = self.suspended_until - self.time
         if remaining_s > MIN_DELAY_S:
             self.call_later(remaining_s, partial(self._resume, thread))
         elif thread in self._threads:
-            thread.switch()
+            if thread.worker is None:
+                thread.worker = IDLE.workers.pop() if IDLE.workers else Worker()
+                thread.worker.thread = thread
+                thread.worker.parent = getcurrent()
+            thread.worker.switch()
 
-    def _pause(self, thread: greenlet) -> None:
-        assert thread.parent is not None
-        thread.parent.switch()
+    def _pause(self, thread: SimulatedThread[Any]) -> None:
+        thread.worker.parent.switch()
 
-    def end_threads(self, threads: Collection[greenlet] | None = None) -> None:
+    def end_threads(self, threads: Collection[Future[Any]] | None = None) -> None:
         """Kill these threads, or all threads, wherever they are paused."""
         was_killed = self.is_killed
         self.is_killed = True
         for thread in list(self._threads if threads is None else threads):
-            if thread in self._threads and thread:
-                thread.parent = getcurrent()  # control returns here when the thread exits
-                thread.throw(Killed)
-            self._threads.discard(thread)
+            if thread in self._threads and thread.worker is not None:
+                thread.worker.parent = getcurrent()  # control returns here when the thread exits
+                thread.worker.throw(Killed)
+            self._threads.pop(thread, None)
         self.is_killed = was_killed
 
     def concurrently(self, works: Mapping[K, Callable[[], V]]) -> dict[K, Callable[[], V]]:
         if reason := self.no_threads():
             raise RuntimeError(reason)
-        existing_threads = set(self._threads)
         futures = {key: self.start_thread(work) for key, work in works.items()}
-        new_threads = self._threads - existing_threads
         try:
             self.wait(futures.values())
         except BaseException:
-            self.end_threads(new_threads)
+            self.end_threads(futures.values())
             raise
         return {key: future.result for key, future in futures.items()}
 
@@ -240,18 +272,14 @@ class WorldClock(StrictAttributes, Threads):
         self, every: float, call: Callable[[float], None], is_needed: bool = False
     ) -> Iterator[None]:
         began = self.time
-        existing_threads = set(self._threads)
 
         def work() -> None:
             while True:
                 self.sleep(every)
                 call(self.now() - began)
 
-        new_threads: Any = ()
-        if is_needed or not self.no_threads():
-            self.start_thread(work)
-            new_threads = self._threads - existing_threads
+        threads = [self.start_thread(work)] if is_needed or not self.no_threads() else []
         try:
             yield
         finally:
-            self.end_threads(new_threads)
+            self.end_threads(threads)

@@ -663,16 +663,17 @@ def first_response(
     # a login by TLS and SASL takes about 0.05 s
     patience = min(PATIENCE_S, max(timeout / 2 / max(len(servers), 1), 0.05))
     waiting = deque(servers)
-    asked: set[Future[V]] = set()
+    asked: list[Future[V]] = []  # in order: of two responses at once, the earlier server's is used
     failed: list[RegistryUnavailable] = []
     while (remaining := until - threads.now()) > -LAST_ERRORS_S and (waiting or asked):
         if remaining <= 0:
             waiting.clear()
         if waiting:
-            asked.add(threads.in_background(partial(ask, waiting.popleft(), remaining)))
+            asked.append(threads.in_background(partial(ask, waiting.popleft(), remaining)))
         pause = min(patience, remaining) if waiting else remaining + LAST_ERRORS_S
-        ended, asked = threads.wait(asked, pause, FIRST_COMPLETED)
-        for future in ended:
+        ended, _ = threads.wait(asked, pause, FIRST_COMPLETED)
+        for future in sorted(ended, key=asked.index):
+            asked.remove(future)
             try:
                 return future.result()
             except RegistryDenied:

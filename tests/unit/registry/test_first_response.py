@@ -145,3 +145,19 @@ def test_no_request_is_sent_after_the_deadline() -> None:
         first_response([("frozen", 1)] * 25, ask, timeout=0.125, threads=clock)
     # A request starts every 0.05 s, and gets the time that remains until the deadline.
     assert timeouts == pytest.approx([0.125, 0.075, 0.025])
+
+
+@pytest.mark.parametrize("count", range(4, 9))
+def test_earliest_server_wins_among_responses_that_arrive_together(count):
+    """A set of futures has another order in each run, and a schedule would not replay exactly."""
+    clock = WorldClock()
+    responds_at = clock.now() + 20
+
+    def ask(address, _timeout):
+        clock.sleep(responds_at - clock.now())
+        return address
+
+    addresses = [("127.0.0.1", 9092 + number) for number in range(count)]
+    response = clock.start_thread(lambda: first_response(addresses, ask, 60.0, clock))
+
+    assert response.result() == addresses[0]
