@@ -4,6 +4,7 @@ partitions from the brokers."""
 import json
 import socket
 from collections.abc import Iterator
+from contextlib import ExitStack
 from typing import Any
 
 import pytest
@@ -209,9 +210,10 @@ def test_responding_listener_is_chosen_if_two_match_the_protocol(
 ) -> None:
     """Each broker has two PLAINTEXT listeners. The REPLICATION port is closed, as if by a firewall,
     so the tool must choose CLIENT."""
-    with socket.socket() as closed_socket:
-        closed_socket.bind(("127.0.0.1", 0))
+    with ExitStack() as stack:
         for broker_id, (host, port) in harness.brokers.addresses.items():
+            closed_socket = stack.enter_context(socket.socket())
+            closed_socket.bind((host, 0))  # on another address, a fake node may have the same port
             endpoints = [
                 f"REPLICATION://{host}:{closed_socket.getsockname()[1]}",
                 f"CLIENT://{host}:{port}",
