@@ -99,6 +99,7 @@ setup(
             # pinned, so that a new release cannot fail code that has not changed
             "mypy==2.5.0",
             "ruff==0.17.8",
+            "setuptools>=70.1",  # tests/docs builds the wheel without an environment of its own
             "tox>=4",
             "types-jsonschema",
             "types-paramiko",

@@ -1,14 +1,12 @@
 """Check the wheel's man page and long description.
 
-These tests need the wheel to be installed, which ``tox -e docs`` does. Installation itself is
-tested in ``tests/install``.
+Installation with its dependencies is tested in ``tests/install``.
 """
 
 import re
 import shutil
 import subprocess
 import sys
-import sysconfig
 from importlib.metadata import distributions
 from pathlib import Path
 
@@ -17,16 +15,25 @@ import pytest
 from docs import manual
 from kafka_rolling_restart.cli.options import make_parser
 
-MAN_PAGE = Path(sys.prefix, "share", "man", "man1", "kafka-rolling-restart.1")
+
+@pytest.fixture(scope="module")
+def prefix(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Build the wheel, and return the directory in which it is installed."""
+    directory = tmp_path_factory.mktemp("wheel")
+    options = ["--quiet", "--no-index", "--no-deps", "--no-build-isolation", "--no-compile"]
+    command = [sys.executable, "-m", "pip", "install", *options, "--target", directory, manual.ROOT]
+    subprocess.run(command, check=True, timeout=300)
+    return directory
 
 
-def test_the_wheel_installs_the_man_page_of_this_parser() -> None:
-    assert MAN_PAGE.read_text(encoding="utf-8") == manual.roff(make_parser())
+def test_the_wheel_installs_the_man_page_of_this_parser(prefix: Path) -> None:
+    man_page = prefix / "share/man/man1/kafka-rolling-restart.1"
+    assert man_page.read_text(encoding="utf-8") == manual.roff(make_parser())
 
 
 @pytest.mark.skipif(shutil.which("man") is None, reason="needs man: apt-get install -y man-db")
-def test_man_finds_and_renders_the_page_without_warnings() -> None:
-    variables = {"PATH": f"{sys.prefix}/bin:/usr/bin:/bin", "LC_ALL": "C.UTF-8", "MANWIDTH": "80"}
+def test_man_finds_and_renders_the_page_without_warnings(prefix: Path) -> None:
+    variables = {"PATH": f"{prefix}/bin:/usr/bin:/bin", "LC_ALL": "C.UTF-8", "MANWIDTH": "80"}
     result = subprocess.run(
         ["man", "--warnings=w", "kafka-rolling-restart"],
         env=variables,
@@ -41,9 +48,8 @@ def test_man_finds_and_renders_the_page_without_warnings() -> None:
     assert "EXIT CODES" in result.stdout
 
 
-def test_the_long_description_needs_no_other_file(tmp_path: Path) -> None:
-    # Search only site-packages, because a stale .egg-info in the checkout could be found first.
-    (wheel,) = distributions(name="kafka-rolling-restart", path=[sysconfig.get_path("purelib")])
+def test_the_long_description_needs_no_other_file(prefix: Path, tmp_path: Path) -> None:
+    (wheel,) = distributions(name="kafka-rolling-restart", path=[str(prefix)])
     text = (wheel.read_text("METADATA") or "").partition("\n\n")[2]
     assert "Limitations" in text
     assert ".. image::" not in text

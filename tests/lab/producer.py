@@ -15,6 +15,7 @@ from .daemon import LabError
 from .host_scripts.process import wait_until
 
 RATE = 200  # records/s
+LINGER_MS = 200  # a request for each record would keep two cores busy
 FLUSH_TIMEOUT = 60  # s
 READ_TIMEOUT = 60.0  # s
 POLL = 500  # ms
@@ -91,6 +92,7 @@ class Producer:
             delivery_timeout_ms=FLUSH_TIMEOUT * 1000,
             request_timeout_ms=10000,
             reconnect_backoff_max_ms=500,
+            linger_ms=LINGER_MS,
         )
         self._thread.start()
 

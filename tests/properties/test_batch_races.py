@@ -29,6 +29,7 @@ from tests.simulation.schedule import (
 )
 from tests.simulation.servers import Server
 from tests.simulation.world import World
+from tests.support.effort import effort
 from tests.support.worlds.batches import on_one_machine, refuse_stops
 from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER, NEVER_STARTS
 
@@ -92,7 +93,7 @@ def test_batch_keeps_the_brokers_that_a_new_topic_tolerates() -> None:
     assert [stop.server.id for stop in world.stops if stop.batch == 1] == [1, 3, 4]
 
 
-@pytest.mark.parametrize("effect_after_s", [0.0, 3.0, 8.0, 20.0])
+@pytest.mark.parametrize("effect_after_s", effort([8.0], full=[0.0, 3.0, 8.0, 20.0]))
 @pytest.mark.parametrize("exits_after_s", [3.0, 15.0])
 def test_delayed_stop_of_every_node_on_a_host_leaves_none_down(
     effect_after_s: float, exits_after_s: float
@@ -189,7 +190,7 @@ def test_stopped_neighbours_are_started_even_if_one_is_stuck(
 
 
 @pytest.mark.parametrize("share_host_name", [True, False])
-@pytest.mark.parametrize("delay_s", [0.0, 3.0, 6.0, 9.0])
+@pytest.mark.parametrize("delay_s", effort([3.0], full=[0.0, 3.0, 6.0, 9.0]))
 def test_neighbour_is_started_despite_one_lost_query(delay_s: float, share_host_name: bool) -> None:
     """Broker 1's stop also stops brokers 2 and 3, which share its machine.
 

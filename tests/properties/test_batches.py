@@ -18,8 +18,9 @@ from kafka_rolling_restart.model.cluster_state import (
     Topic,
 )
 from kafka_rolling_restart.rules.batches import next_batch, predict_batches
+from tests.support.effort import effort
 
-EXAMPLES = int(os.environ.get("KRR_EXAMPLES", 0)) or 200
+EXAMPLES = int(os.environ.get("KRR_EXAMPLES", 0)) or effort(50, full=200)
 batch_settings = settings(max_examples=EXAMPLES, database=None, deadline=None)
 
 

@@ -5,6 +5,7 @@
 
 import re
 from dataclasses import replace
+from itertools import cycle, product
 
 import pytest
 
@@ -21,12 +22,16 @@ from tests.simulation.schedule import (
     Schedule,
 )
 from tests.simulation.world import World
+from tests.support.effort import effort
 
-each_cluster_kind = pytest.mark.parametrize("cluster_kind", WORLDS)
+each_cluster_kind = pytest.mark.parametrize("cluster_kind", effort(["KRaft"], full=WORLDS))
 
 
-@each_cluster_kind
-@pytest.mark.parametrize("condition", CONDITIONS, ids=lambda condition: condition.name)
+@pytest.mark.parametrize(
+    ("condition", "cluster_kind"),
+    list(effort(zip(CONDITIONS, cycle(WORLDS)), full=product(CONDITIONS, WORLDS))),
+    ids=lambda value: getattr(value, "name", value),
+)
 def test_roll_of_a_busy_cluster_finishes_without_a_warning(cluster_kind, condition):
     """Two of six brokers are restarted during normal activity, such as GC pauses."""
     # If the condition includes a long catch-up, only broker 1 needs one.

@@ -19,6 +19,7 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
+from tests.support.effort import effort
 
 STREAK_S = 20  # a stop needs three healthy checks in a row, which are 10 s apart
 THREE_BROKERS = Schedule(brokers=(BrokerBehaviour(),) * 3, check_count=3, check_interval_s=10.0)
@@ -228,7 +229,7 @@ def test_failed_broker_is_still_reported_after_the_network_is_lost() -> None:
     )
 
 
-@pytest.mark.parametrize("pause_s", [10.0, 19.9, 20.0, 30.0, 300.0])
+@pytest.mark.parametrize("pause_s", effort([19.9, 300.0], full=[10.0, 19.9, 20.0, 30.0, 300.0]))
 def test_pause_lasts_the_configured_time(pause_s: float) -> None:
     run = run_and_check_invariants(Operator(pause_s=pause_s))
 

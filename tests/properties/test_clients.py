@@ -18,13 +18,14 @@ from tests.simulation.busy import BROKER, MIX, WORLDS
 from tests.simulation.schedule import BackgroundLoad, Signal
 from tests.simulation.workloads import commit_only_if, lagging
 from tests.simulation.world import World
+from tests.support.effort import effort
 from tests.support.worlds.single_restart import raising
 
 CLIENTS_STALLED = "clients-stalled"
 NO_WRITES_WARNING = "no client was seen writing through broker"
 ALL_BROKERS = (1, 2, 3, 4)
 
-each_cluster_kind = pytest.mark.parametrize("cluster_kind", WORLDS)
+each_cluster_kind = pytest.mark.parametrize("cluster_kind", effort(["KRaft"], full=WORLDS))
 
 
 def make_world(cluster_kind, **overrides):
@@ -57,7 +58,7 @@ def assert_stalled(world, result):
     assert world.ending.code == CLIENTS_STALLED
 
 
-@each_cluster_kind
+@pytest.mark.parametrize("cluster_kind", WORLDS)
 @pytest.mark.parametrize(
     "overrides",
     [{}, {"check_count": 5, "check_interval_s": 6.0}, {"plan_size": 1}],
@@ -164,7 +165,7 @@ def test_simulated_offsets_take_round_trips_and_need_a_running_broker(is_paused)
         source.high_watermarks(1, world.clients.logs, timeout=5.0)
 
 
-@pytest.mark.parametrize("seed", [1, 3])
+@pytest.mark.parametrize("seed", effort([1], full=[1, 3]))
 def test_mixed_workload_is_not_mistaken_for_stalled_clients(seed):
     """Three brokers are restarted with --watch-clients, under a random mix of applications.
 
@@ -341,7 +342,7 @@ def test_hold_for_one_group_is_extended_to_groups_that_commit_less_often():
     assert "First check the consumers" not in world.ending.message
 
 
-@pytest.mark.parametrize("interval_s", [12.0, 20.0])
+@pytest.mark.parametrize("interval_s", effort([20.0], full=[12.0, 20.0]))
 def test_lockout_of_kafka_streams_is_found_with_other_check_intervals(interval_s):
     world = make_world("KRaft", check_interval_s=interval_s, plan_size=1)
     group = world.clients.add_group("streams", topic="orders", commit_s=30)
@@ -415,7 +416,7 @@ def test_stall_is_not_cleared_when_the_load_rises_on_other_brokers():
     assert world.stopped_ids == [1]
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", effort([1], full=[1, 2]))
 def test_without_elections_the_broker_that_locks_consumers_out_is_blamed(seed):
     """Broker 1 rejects consumers after its restart, and the tool elects no leaders.
 

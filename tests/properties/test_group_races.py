@@ -9,9 +9,10 @@ import pytest
 
 from kafka_rolling_restart.errors import LockHeld
 from kafka_rolling_restart.registry.group_lock import GroupLock
+from tests.support.effort import effort
 from tests.support.fakes.groups import LockCluster
 
-ROUNDS = int(os.environ.get("KRR_EXAMPLES", "200"))
+ROUNDS = int(os.environ.get("KRR_EXAMPLES", effort(30, full=200)))
 JOIN_TIMEOUT_S = 60.0  # how long to wait for each thread, in real time
 
 

@@ -6,6 +6,7 @@ import pytest
 
 from kafka_rolling_restart.hosts.facts import parse
 from kafka_rolling_restart.settings.properties import parse_properties
+from tests.support.effort import effort
 from tests.support.local.query_script import read_settings
 
 NEEDED_NAMES = ("log.dirs", "log.dir", "metadata.log.dir", "node.id", "advertised.listeners")
@@ -31,7 +32,7 @@ def random_file(random):
     return text.replace("\n", random.choice(["\n", "\r\n", "\r"]))
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(effort(1, full=10)))
 def test_host_returns_exactly_the_needed_settings(seed):
     random = Random(seed)
     for _ in range(30):

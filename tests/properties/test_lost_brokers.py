@@ -16,6 +16,7 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
+from tests.support.effort import effort
 from tests.support.worlds.schedules import HEALTHY_BROKER
 
 each_cluster_kind = pytest.mark.parametrize(
@@ -93,8 +94,8 @@ def test_brokers_on_one_machine_are_never_batched_even_with_different_host_names
         assert len(ids_on_shared_machine & {node.id for node in batch}) <= 1
 
 
-@pytest.mark.parametrize("outage_delay_s", [1.0, 2.5])
-@pytest.mark.parametrize("registration_timeout_s", [62.0, 70.0, 80.0])
+@pytest.mark.parametrize("outage_delay_s", effort([1.0], full=[1.0, 2.5]))
+@pytest.mark.parametrize("registration_timeout_s", effort([70.0], full=[62.0, 70.0, 80.0]))
 def test_the_guard_stays_until_the_broker_has_joined_the_cluster(
     outage_delay_s, registration_timeout_s
 ):

@@ -24,6 +24,7 @@ from tests.simulation.schedule import (
     Signal,
     TaskBehaviour,
 )
+from tests.support.effort import effort
 from tests.support.worlds.schedules import NEVER_STARTS
 
 # The three racks hold brokers 1 and 4, 2 and 5, and 3 and 6.
@@ -263,7 +264,10 @@ def test_a_completed_upgrade_is_not_repeated_for_a_neighbour_that_was_stopped_ag
     assert world.console.lines[-1].endswith("--broker-ids 3-6\n")
 
 
-@pytest.mark.parametrize("kind", [FaultKind.VOTER_CRASHES, FaultKind.VOTER_FREEZES])
+@pytest.mark.parametrize(
+    "kind",
+    effort([FaultKind.VOTER_CRASHES], full=[FaultKind.VOTER_CRASHES, FaultKind.VOTER_FREEZES]),
+)
 def test_controller_failure_on_its_own_host_is_not_blamed_on_this_run(
     kind: FaultKind, monkeypatch: pytest.MonkeyPatch
 ) -> None:

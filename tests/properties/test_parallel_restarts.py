@@ -21,6 +21,7 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
+from tests.support.effort import effort
 from tests.support.worlds.batches import refuse_stops, stopped_batches
 from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS, HEALTHY_BROKER, NEVER_STARTS
 
@@ -261,6 +262,9 @@ def test_long_post_stop_tasks_keep_a_batch_down_no_longer_than_a_single_broker()
         assert record.down_s == pytest.approx(sequential_down_s, abs=2)
 
 
+HANGING_TASK_S = effort(5_000.0, full=50_000.0)
+
+
 class TaskThatHangsOnBroker1:
     """A task that hangs for broker 1."""
 
@@ -268,11 +272,11 @@ class TaskThatHangsOnBroker1:
         self._clock = world.clock
 
     def run(self, host: str) -> None:
-        self._clock.sleep(50_000.0 if host == "n1" else 0.0)
+        self._clock.sleep(HANGING_TASK_S if host == "n1" else 0.0)
 
 
 def test_hanging_task_does_not_keep_the_rest_of_its_batch_down() -> None:
-    """Brokers 1 and 2 are stopped together, and broker 1's post-stop task takes 50,000 s.
+    """Brokers 1 and 2 are stopped together, and broker 1's post-stop task takes over an hour.
 
     Broker 2's task returns at once, so broker 2 must be started without waiting for broker 1.
     """
@@ -284,7 +288,7 @@ def test_hanging_task_does_not_keep_the_rest_of_its_batch_down() -> None:
     broker_1_record, broker_2_record, *_ = world.roll.progress.records
 
     assert broker_1_record.down_s is not None
-    assert broker_1_record.down_s > 50_000.0
+    assert broker_1_record.down_s > HANGING_TASK_S
     assert broker_2_record.down_s is not None
     assert broker_2_record.down_s < 10.0
 

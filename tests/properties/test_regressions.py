@@ -23,6 +23,7 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
+from tests.support.effort import effort
 from tests.support.worlds.schedules import (
     FOUR_BROKERS_IN_PAIRS,
     HEALTHY_BROKER,
@@ -1092,7 +1093,7 @@ def test_lost_start_is_retried_during_a_quorum_outage() -> None:
     assert len(run.world.starts) > 1
 
 
-@pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
+@pytest.mark.parametrize("registry", effort([ZOOKEEPER], full=[ZOOKEEPER, KRAFT]))
 @pytest.mark.parametrize("restarts_on_crash", [False, True])
 @pytest.mark.parametrize("logged_error", ["", "a wrong value"])
 def test_crash_loop_is_given_up_early_only_for_a_permanent_error(
@@ -1128,7 +1129,7 @@ def test_crash_loop_is_given_up_early_only_for_a_permanent_error(
         assert len(run.world.starts) == 1
 
 
-@pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
+@pytest.mark.parametrize("registry", effort([KRAFT], full=[ZOOKEEPER, KRAFT]))
 def test_slow_marker_write_does_not_allow_a_stop_on_a_stale_check(registry: str) -> None:
     """Writing the recovery marker takes 20 s, between the last health check and the stop.
 
@@ -1281,7 +1282,7 @@ def test_flapping_broker_blocks_a_batch_until_a_full_streak() -> None:
     assert between_batches_s > faults[3].delay_s
 
 
-@pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
+@pytest.mark.parametrize("registry", effort([KRAFT], full=[ZOOKEEPER, KRAFT]))
 def test_nothing_is_stopped_while_the_heap_of_a_broker_is_full(registry: str) -> None:
     """Broker 4 repeatedly pauses for 6 s and runs for 1.5 s, as if its heap were full.
 
@@ -1379,9 +1380,9 @@ def test_a_broken_connection_starts_no_broker_in_the_middle_of_a_task() -> None:
     assert new_jvm.started_at - run.world.stops[0].at > 900
 
 
-@pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
+@pytest.mark.parametrize("registry", effort([KRAFT], full=[ZOOKEEPER, KRAFT]))
 @pytest.mark.parametrize("max_unavailable", [1, 2])
-@pytest.mark.parametrize("delay_s", [0.2, 2.5, 4.0, 12.0, 26.0])
+@pytest.mark.parametrize("delay_s", effort([0.2, 12.0], full=[0.2, 2.5, 4.0, 12.0, 26.0]))
 def test_laptop_that_sleeps_during_a_restart_leaves_no_broker_down(
     registry: str, max_unavailable: int, delay_s: float
 ) -> None:
@@ -1498,7 +1499,7 @@ def test_brief_ssh_outage_after_reacquiring_the_lock_does_not_abort_the_run() ->
     assert SimulatedRun(replace(schedule, faults=faults)).result.exit_code == 0
 
 
-@pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
+@pytest.mark.parametrize("registry", effort([KRAFT], full=[KRAFT, ZOOKEEPER]))
 @pytest.mark.parametrize("outage_s", [100.0, 1500.0])
 def test_broker_is_started_if_ssh_is_lost_during_its_task(outage_s: float, registry: str) -> None:
     """SSH fails while broker 1 is down for its post-stop task.
@@ -1586,7 +1587,7 @@ def test_unreachable_registry_is_not_reported_as_an_externally_stopped_broker() 
         ),
     ],
 )
-@pytest.mark.parametrize("crash_delay_s", [225.0, 250.0, 275.0, 300.0, 325.0])
+@pytest.mark.parametrize("crash_delay_s", effort([275.0], full=[225.0, 250.0, 275.0, 300.0, 325.0]))
 def test_crash_loop_that_began_between_checks_blocks_the_next_stop(
     pre_stop: TaskBehaviour | None, faults: tuple[Fault, ...], crash_delay_s: float
 ) -> None:
@@ -1786,7 +1787,7 @@ def test_each_long_ssh_outage_requires_a_new_streak() -> None:
     assert len(checks_since_launch) >= schedule.check_count
 
 
-@pytest.mark.parametrize("registry", [ZOOKEEPER, KRAFT])
+@pytest.mark.parametrize("registry", effort([KRAFT], full=[ZOOKEEPER, KRAFT]))
 def test_start_command_does_not_restart_a_broker_whose_stop_hit_its_neighbour(
     registry: str,
 ) -> None:

@@ -17,15 +17,17 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.text import has_secret
 from tests.simulation.cli_world import BASE_ARGUMENTS, CliWorld, SimulatedHostFactory
 from tests.simulation.schedule import BrokerBehaviour, Schedule
+from tests.support.effort import effort
 from tests.support.worlds.schedules import NEVER_STARTS
 
 SECRET = "hunter2"
 # The tool really runs the values of --notify and --check-command, so each value begins with the
 # harmless command `false`.
+UNCLOSED_QUOTE = f"false --token '{SECRET}"
 VALUES_WITH_SECRET = (
     f"false --token {SECRET}",
     f"false --token {SECRET} {{broker_id}}",
-    f"false --token '{SECRET}",
+    UNCLOSED_QUOTE,
     f"false curl -H 'X-Api-Key: {SECRET}' -u \\\n  me:{SECRET} SECRET_KEY=ab,{SECRET}",
 )
 OPTIONS_WITH_VALUES = [
@@ -88,9 +90,12 @@ def _empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(
-    "value", VALUES_WITH_SECRET, ids=["valid", "placeholder", "unclosed quote", "several lines"]
+    ("source", "value"),
+    [
+        *(("command line", value) for value in VALUES_WITH_SECRET),
+        *(("cluster file", value) for value in effort([UNCLOSED_QUOTE], full=VALUES_WITH_SECRET)),
+    ],
 )
-@pytest.mark.parametrize("source", ["command line", "cluster file"])
 def test_no_option_leaks_a_secret_into_any_output(
     source: str, value: str, capfd: pytest.CaptureFixture[str]
 ) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 from kafka_rolling_restart import main
 from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.setup import Setup, make_setup
+from kafka_rolling_restart.hosts.base import Readiness
 from kafka_rolling_restart.hosts.host_factory import HostFactory
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
@@ -21,6 +22,7 @@ from tests.simulation.kraft import Registry
 from tests.simulation.lock import HOLDER
 from tests.simulation.records import RunResult
 from tests.simulation.schedule import KRAFT, Schedule
+from tests.simulation.servers import Server
 from tests.simulation.world import World
 from tests.support.fakes.common import CapturedOutput
 
@@ -85,6 +87,10 @@ class CliWorld(World):
         )
         self.registry = PreLockedRegistry(self)
         self.command_started_at = self.clock.now()
+
+    def _run_preflight(self, server: Server) -> Readiness:
+        """Do nothing: each command line makes its own hosts, and runs its own preflight."""
+        return Readiness()
 
     def run_cli(self, *arguments: str) -> RunResult:
         self.arguments = arguments

@@ -7,5 +7,6 @@
 - ``local``: Real shells, terminals, processes and task files on this machine.
 - ``clusters``: Options and assertions for the real rolls in `tests/lab` and `tests/systemd`.
 - ``strict``: Makes simulated objects and fakes reject attributes that they do not declare.
+- ``effort``: How many seeds and variants a test tries, by default and with ``KRR_FULL=1``.
 - ``sleeps``: Fails a unit test that sleeps for too long.
 """

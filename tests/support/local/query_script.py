@@ -95,7 +95,9 @@ SHELLS = [
 
 def run_query(shell: str, name: str, *arguments: object, path: str = "") -> str:
     """Run a look.sh query on this machine. ``path`` is prepended to PATH."""
-    return run_in_shell(shell, f"sh -s {name}", query_script(name, *arguments), path)
+    # The start check would inspect each Java that happens to be installed here.
+    script = query_script(name, *arguments).replace(" /usr/lib/jvm/*/bin/java /opt/*/bin/java", "")
+    return run_in_shell(shell, f"sh -s {name}", script, path)
 
 
 def read_settings(text: str, arguments: Sequence[str] = ()) -> str:

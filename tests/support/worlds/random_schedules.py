@@ -18,8 +18,9 @@ from tests.simulation.strategies import (
     SMALL_QUORUMS,
     busy,
 )
+from tests.support.effort import effort
 
-DEFAULT_EXAMPLES = 30
+DEFAULT_EXAMPLES = effort(6, full=30)
 EXAMPLES = int(os.environ.get("KRR_EXAMPLES", 0))
 SEED = secrets.randbits(32) if EXAMPLES else 1
 

@@ -22,6 +22,7 @@ from tests.simulation.schedule import (
     Schedule,
 )
 from tests.simulation.world import World
+from tests.support.effort import effort
 from tests.support.strict import StrictAttributes
 from tests.support.worlds.schedules import HEALTHY_BROKER
 
@@ -116,7 +117,7 @@ class RestartHarness(StrictAttributes):
 MakeRestart = Callable[..., RestartHarness]
 
 
-@pytest.fixture(params=[BY_METRICS, BY_HOST])
+@pytest.fixture(params=effort([BY_HOST], full=[BY_METRICS, BY_HOST]))
 def make_restart(request: pytest.FixtureRequest) -> Iterator[MakeRestart]:
     """Yield a factory for harnesses, and shut their simulations down after the test."""
     harnesses: list[RestartHarness] = []

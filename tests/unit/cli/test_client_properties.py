@@ -17,6 +17,7 @@ from kafka_rolling_restart.settings.access import KafkaAccess
 from kafka_rolling_restart.settings.paths import TEXT_LIMIT
 from kafka_rolling_restart.settings.properties import parse_properties
 from kafka_rolling_restart.settings.stores import private_key
+from tests.support.effort import effort
 from tests.support.fakes.kafka import FakeKafka
 from tests.support.samples.certificates import CertificateAuthority
 
@@ -323,7 +324,9 @@ def test_files_and_values_beyond_the_limit_are_refused(tmp_path: Path) -> None:
         )
 
 
-@pytest.mark.parametrize("fragment", ["x", " ", "${", "${a:", "-----BEGIN A-----"])
+@pytest.mark.parametrize(
+    "fragment", effort(["${a:"], full=["x", " ", "${", "${a:", "-----BEGIN A-----"])
+)
 def test_a_bad_value_just_below_the_limit_gives_a_short_error(
     tmp_path: Path, fragment: str
 ) -> None:

@@ -25,6 +25,7 @@ from kafka_rolling_restart.settings.run import ClusterConfig, Pace, Window
 from kafka_rolling_restart.text import quoted
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, CommandBehaviour, Schedule
+from tests.support.effort import effort
 from tests.support.fakes.common import CapturedOutput
 from tests.support.samples.run import RUN
 from tests.support.worlds.single_restart import SingleRestartWorld, raising
@@ -172,7 +173,7 @@ def test_lock_holder_is_reported_even_if_a_node_is_down() -> None:
         world.run_cli()
 
 
-@pytest.mark.parametrize("uses_exporters", [False, True])
+@pytest.mark.parametrize("uses_exporters", effort([False], full=[False, True]))
 def test_leftover_stop_command_of_an_earlier_run_blocks_all_stops(
     uses_exporters: bool,
 ) -> None:

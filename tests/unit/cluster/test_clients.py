@@ -9,6 +9,7 @@ from kafka_rolling_restart.cluster.clients.watch import ClientWatch
 from kafka_rolling_restart.model.traffic import Leader, PartitionId
 from kafka_rolling_restart.rules import traffic_sample
 from tests.simulation.clock import WorldClock
+from tests.support.effort import effort
 from tests.support.fakes.offsets import FakeOffsets, Group, Keyed, Sticky, sticky_at_random
 
 # The times (s) at which the first broker is stopped, is back, and leads its partitions again.
@@ -538,7 +539,7 @@ def test_one_application_that_stops_only_warns(producers, groups):
     assert not harness.watch.undecided_stalls
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", effort([0], full=range(3)))
 def test_many_slow_producers_without_keys_do_not_hold_the_roll(seed):
     """Each of 20 topics has 1 to 20 producers, which switch partition every 30, 160 or 600 s.
 

@@ -4,6 +4,7 @@ These tests run `guard.sh` in a real shell, with sleeping processes in place of 
 """
 
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -25,14 +26,16 @@ from tests.simulation.clock import FOREVER
 from tests.simulation.machine import Program
 from tests.simulation.schedule import Schedule
 from tests.simulation.world import World
+from tests.support.effort import effort
 from tests.support.local.query_script import run_query
 
 TIMEOUT_S = 90.0
+LONG_WATCH_CHECKS = 20  # a wrong second start would come 10 checks after the first
 UNKNOWN_PID = 0  # what the run sends if the host does not show the node's process
 # The `command_runs` query responds with the exit code of pgrep.
 MATCH = "found 0"
 NO_MATCH = "found 1"
-FAKE_JAVA = "#!/bin/sh\necho $$ >> {started}\nexec 2>&- <&- >&-\nwhile sleep 0.05; do :; done\n"
+FAKE_JAVA = "#!/bin/sh\necho $$ >> {started}\nexec 2>&- <&- >&-\nwhile sleep 1; do :; done\n"
 
 
 class LocalSession:
@@ -167,12 +170,21 @@ def set_script_constant(monkeypatch: pytest.MonkeyPatch, name: str, *, old: int,
     patch_script(monkeypatch, old=f"\n{name}={old} ", new=f"\n{name}={new} ")
 
 
+def watch_for_longer(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the guards stay for as long in the default run as they do in the full one."""
+    for name in ("CHECKS_UNTIL_STABLE", "CHECKS_UNTIL_STABLE_ON_SHARED_HOST"):
+        script = re.sub(rf"\n{name}=\d+ ", f"\n{name}={LONG_WATCH_CHECKS} ", guard_module.SCRIPT)
+        monkeypatch.setattr(guard_module, "SCRIPT", script)
+
+
 @pytest.fixture
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Machine]:
     """Yield a local machine, and shorten the guard's waits from minutes to seconds."""
     set_script_constant(monkeypatch, "SILENT_S", old=120, new=1)
-    set_script_constant(monkeypatch, "CHECKS_UNTIL_STABLE", old=40, new=20)
-    set_script_constant(monkeypatch, "CHECKS_UNTIL_STABLE_ON_SHARED_HOST", old=110, new=20)
+    # A guard that does not recognise the new process never exits, however few checks this takes.
+    checks = effort(3, full=LONG_WATCH_CHECKS)
+    set_script_constant(monkeypatch, "CHECKS_UNTIL_STABLE", old=40, new=checks)
+    set_script_constant(monkeypatch, "CHECKS_UNTIL_STABLE_ON_SHARED_HOST", old=110, new=checks)
     # Only the sleep is shortened, because the script also uses POLL_S in integer arithmetic.
     patch_script(monkeypatch, old='"$POLL_S"', new="0.1")
     assert guard_module.SCRIPT.count("_S=") == 2, (
@@ -242,33 +254,40 @@ class SimulatedMachine:
         return len(self._node.jvms) - 1
 
 
+# These cases of the real guard have no other test.
+ONLY_HERE = [
+    (["stop", "run a hanging task", "disconnect"], 1),
+    (["stop, and kill the next process", "disconnect"], 2),
+    (["disconnect", "begin the next run", "stop"], 1),
+    (["stop", "disarm", "disconnect"], 0),
+]
+ALSO_TESTED_BELOW = [
+    (["stop", "disconnect"], 1),
+    (["disconnect", "stop"], 1),
+    (["stop", "go silent"], 1),
+    (["stop", "allow tasks", "disconnect"], 1),
+    (["disarm", "disconnect"], 0),
+    (["disconnect"], 0),
+]
+
+
 @pytest.mark.parametrize("is_real", [True, False], ids=["guard.sh", "simulated"])
 @pytest.mark.parametrize(
-    ("steps", "expected_starts"),
-    [
-        (["stop", "disconnect"], 1),
-        (["disconnect", "stop"], 1),
-        (["stop", "go silent"], 1),
-        (["stop", "allow tasks", "disconnect"], 1),
-        (["stop", "disarm", "disconnect"], 0),
-        (["disarm", "disconnect"], 0),
-        (["disconnect"], 0),
-        (["disconnect", "begin the next run", "stop"], 1),
-        (["stop", "run a hanging task", "disconnect"], 1),
-        (["stop, and kill the next process", "disconnect"], 2),
-    ],
+    ("steps", "expected_starts"), effort(ONLY_HERE, full=ONLY_HERE + ALSO_TESTED_BELOW)
 )
 def test_simulated_guard_matches_the_real_guard(
     steps: list[str],
     expected_starts: int,
     is_real: bool,
-    machine: Machine,
+    request: pytest.FixtureRequest,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Both guards must start the node equally often after the same steps of a run."""
     monkeypatch.setattr(guard_module, "ENDS_S", 60.0)
     set_script_constant(monkeypatch, "CHECKS_AFTER_TASK", old=40, new=2)
-    host = machine if is_real else SimulatedMachine()
+    host = request.getfixturevalue("machine") if is_real else SimulatedMachine()
+    if expected_starts > 1:  # the guard must still be there when the first new process is killed
+        watch_for_longer(monkeypatch)
     guard = armed_guard(host, limit=60.0)  # type: ignore[arg-type]
 
     def go_silent() -> None:
@@ -293,12 +312,12 @@ def test_simulated_guard_matches_the_real_guard(
     for step in steps:
         actions[step]()
     if is_real:
-        wait_for_guard_exit(machine)
+        wait_for_guard_exit(host)
 
     assert host.starts == expected_starts
 
 
-@pytest.mark.parametrize("has_pgrep", [True, False])
+@pytest.mark.parametrize("has_pgrep", effort([False], full=[True, False]))
 def test_guard_waits_for_an_orphaned_task_before_starting_the_node(
     machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_pgrep: bool
 ) -> None:
@@ -327,7 +346,10 @@ def test_guard_waits_for_an_orphaned_task_before_starting_the_node(
     assert machine.starts == 1
 
 
-def test_guard_also_starts_other_nodes_that_the_stop_took_down(machine: Machine) -> None:
+def test_guard_also_starts_other_nodes_that_the_stop_took_down(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    watch_for_longer(monkeypatch)  # it starts the others only at every fifth check
     guard = Guard(machine)  # type: ignore[arg-type]
     start_neighbour = replace_once(machine.start_command, "server.properties", "again.properties")
     guard.post(
@@ -350,6 +372,7 @@ def test_node_stopped_by_another_run_is_left_to_the_newer_guard(
     When its run dies, a guard normally starts any other node of the host that has gone down. The
     older guard must not do that here, because the newer run may be upgrading the stopped node.
     """
+    watch_for_longer(monkeypatch)
     start_neighbour = replace_once(machine.start_command, "server.properties", "again.properties")
     older_guard = Guard(machine)
     newer_guard = Guard(machine)  # type: ignore[arg-type]
@@ -414,9 +437,11 @@ def wait_for_guard_exit(machine: Machine) -> None:
 
 @pytest.mark.parametrize("is_network_cut", [False, True], ids=["killed", "network cut"])
 def test_stopped_node_is_started_once_when_heartbeats_stop(
-    machine: Machine, is_network_cut: bool
+    machine: Machine, monkeypatch: pytest.MonkeyPatch, is_network_cut: bool
 ) -> None:
     """A killed run closes its connection. After a network cut, the connection stays silent."""
+    if not is_network_cut:
+        watch_for_longer(monkeypatch)
     guard = armed_guard(machine)
     if not is_network_cut:
         guard.close()

@@ -107,7 +107,8 @@ class RealShell(FakeShell):
 
 def host_after_preflight(broker: FakeBroker, shell: FakeShell | None = None) -> Host:
     """Return the host of a broker after the preflight."""
-    host = Host(shell or RealShell(), "service kafka stop", "service kafka start")
+    commands = ("service kafka stop", "service kafka start")
+    host = Host(shell or RealShell(), *commands, checks_configuration=False)
     assert host.preflight(Jvm(start_ms=0, uptime_ms=0, pid=broker.pid)).is_process_visible
     return host
 
@@ -212,8 +213,9 @@ def test_only_literal_property_values_are_used(
     assert node_settings(("set", line) for line in lines) == expected_settings
 
 
-def preflight_for_reboot(broker):
-    host = Host(RealShell(), "stop", "start", while_stopped={"--reboot": "reboot"})
+def preflight_for_reboot(broker, shell=None):
+    options = {"while_stopped": {"--reboot": "reboot"}, "checks_configuration": False}
+    host = Host(shell or RealShell(), "stop", "start", **options)
     return host.preflight(Jvm(start_ms=0, uptime_ms=0, pid=broker.pid))
 
 
@@ -303,7 +305,6 @@ def test_failed_query_about_log_directories_is_reported_as_unchecked(
                 raise SshError("timed out", sent=True)
             return CommandResult(command, status=0, answer="end", seconds=0.1)
 
-    host = Host(FailingShell(), "stop", "start", while_stopped={"--reboot": "reboot"})
-    readiness = host.preflight(Jvm(start_ms=0, uptime_ms=0, pid=broker.pid))
+    readiness = preflight_for_reboot(broker, FailingShell())
 
     assert unchecked_log_dirs(readiness) == reasons

@@ -32,6 +32,7 @@ from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
 from tests.lab.ssh_harness import print_warning
+from tests.support.effort import effort
 from tests.support.fakes.shell import FakeShell
 from tests.support.local.query_script import (
     BOOT_ID,
@@ -1091,7 +1092,7 @@ def node(tmp_path: Path) -> Iterator[Node]:
         process.kill()
 
 
-@pytest.mark.parametrize("shell", SHELLS)
+@pytest.mark.parametrize("shell", effort(SHELLS[-1:], full=SHELLS))
 def test_every_shell_finds_a_real_java_behind_a_long_class_path(shell: str, node: Node) -> None:
     """The fixture's process has 600 jars on its class path, then /opt/libs/kafka_2.13-4.1.1.jar."""
     main_class, file, process = node
@@ -1129,7 +1130,7 @@ REGISTERED = f"[1] INFO Registered signal handlers for TERM, INT, HUP {HANDLER}"
 TERMINATING = f"[1] INFO Terminating process due to signal SIGTERM {HANDLER}"
 
 
-@pytest.mark.parametrize("shell", SHELLS)
+@pytest.mark.parametrize("shell", effort(SHELLS[-1:], full=SHELLS))
 @pytest.mark.parametrize(
     ("thread_or_log", "is_stopping"),
     [
@@ -1191,7 +1192,7 @@ def test_search_reads_only_part_of_a_large_properties_file(node: Node) -> None:
     assert f"file {node.file}" not in run_query("sh", "search", "", "another[.]Program")
 
 
-@pytest.mark.parametrize("shell", SHELLS)
+@pytest.mark.parametrize("shell", effort(SHELLS[-1:], full=SHELLS))
 def test_read_on_a_hung_mount_times_out_and_skips_other_files(
     node: Node, shell: str, tmp_path: Path
 ) -> None:
@@ -1230,7 +1231,7 @@ def test_read_on_a_hung_mount_times_out_and_skips_other_files(
     assert [settings.is_broker for settings in all_settings] == [None, None]
 
 
-@pytest.mark.parametrize("shell", SHELLS)
+@pytest.mark.parametrize("shell", effort(SHELLS[-1:], full=SHELLS))
 def test_non_java_program_with_matching_arguments_is_ignored(shell: str) -> None:
     main_class = f"our.Kafka{os.getpid()}"
     with subprocess.Popen(

@@ -8,6 +8,7 @@ from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
 from kafka_rolling_restart.roll import marker, open_checks
 from kafka_rolling_restart.roll.wait import wait_for_health
 from tests.simulation.schedule import KRAFT, ZOOKEEPER, BrokerBehaviour, Signal
+from tests.support.effort import effort
 from tests.support.samples.properties_files import OPERATOR_FILE
 from tests.support.worlds.file_world import (
     FILE_WITHOUT_RETENTION,
@@ -75,7 +76,7 @@ def test_empty_broker_that_begins_to_lead_during_the_last_health_check_is_stoppe
     assert_left_stopped(world, [1])
 
 
-@pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
+@pytest.mark.parametrize("registry", effort([KRAFT], full=[KRAFT, ZOOKEEPER]))
 def test_intact_broker_that_leads_late_gets_no_warning(registry):
     assert cluster_with_late_leaders(OLD_OFFSET, registry=registry).run_quietly() == (0, "")
 
@@ -278,9 +279,11 @@ def seconds_until_recovered(world):
     return record.recovered_at - record.healthy_at
 
 
-@pytest.mark.parametrize("check_count", [1, 3])
-@pytest.mark.parametrize(("leadership_delay_s", "delay_s"), [(25, 25), (150, 8), (280, 25)])
-@pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
+@pytest.mark.parametrize("check_count", effort([1], full=[1, 3]))
+@pytest.mark.parametrize(
+    ("leadership_delay_s", "delay_s"), effort([(25, 25)], full=[(25, 25), (150, 8), (280, 25)])
+)
+@pytest.mark.parametrize("registry", effort([KRAFT], full=[KRAFT, ZOOKEEPER]))
 def test_late_leader_gets_time_to_report_its_offsets(
     registry, leadership_delay_s, delay_s, check_count
 ):

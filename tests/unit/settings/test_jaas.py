@@ -10,6 +10,7 @@ from kafka_rolling_restart.cli.client_properties import read_client_properties
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.jaas import LoginModule, parse_jaas
 from kafka_rolling_restart.settings.paths import TEXT_LIMIT
+from tests.support.effort import effort
 
 TOKEN_SEPARATORS = (" ", "\t", "\n", "\x01", " // a='\n", '/* ; " */', " / x\r")
 
@@ -55,7 +56,7 @@ def test_anything_but_one_complete_entry_is_rejected(text: str) -> None:
     assert parse_jaas(text) is None
 
 
-@pytest.mark.parametrize("fragment", ["a", '"', "\\", "/*", "'\\", "a=b ", " "])
+@pytest.mark.parametrize("fragment", ["a", "\\", "/*", "'\\", " ", *effort([], full=['"', "a=b "])])
 def test_input_as_large_as_the_file_limit_is_handled(fragment: str) -> None:
     """An unterminated entry repeats one fragment up to the file size limit.
 

@@ -11,6 +11,7 @@ import pytest
 
 from kafka_rolling_restart.hosts.facts import parse
 from kafka_rolling_restart.hosts.start_check.response import Configuration, judge_configuration
+from tests.support.effort import effort
 from tests.support.local.node_process import node_process
 from tests.support.local.query_script import run_query
 
@@ -100,7 +101,7 @@ def host(tmp_path):
         yield Host(tmp_path.resolve(), stack)
 
 
-@pytest.mark.parametrize("is_stopped", [False, True], ids=["running", "stopped"])
+@pytest.mark.parametrize("is_stopped", effort([True], full=[False, True]))
 @pytest.mark.parametrize(
     "unit",
     [
