@@ -21,7 +21,6 @@ from kafka_rolling_restart.roll.ending import INTERRUPTED_FINAL_CHECK_S
 from tests.simulation.records import RunResult
 from tests.simulation.schedule import Schedule
 from tests.simulation.world import World
-from tests.support.effort import effort
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent
 MAIN_LOOP_FILES = frozenset(
@@ -42,7 +41,7 @@ MAIN_LOOP_FILES = frozenset(
     )
 )
 MAX_ATTEMPTS = 5
-SAMPLE_SIZE = effort(5, full=40)  # the number of lines to try per schedule
+SAMPLE_SIZE = 40  # the number of lines to try per schedule
 
 
 class SignalInjector:

@@ -325,7 +325,7 @@ def test_files_and_values_beyond_the_limit_are_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "fragment", effort(["${a:"], full=["x", " ", "${", "${a:", "-----BEGIN A-----"])
+    "fragment", effort([" ", "${a:"], full=["x", " ", "${", "${a:", "-----BEGIN A-----"])
 )
 def test_a_bad_value_just_below_the_limit_gives_a_short_error(
     tmp_path: Path, fragment: str

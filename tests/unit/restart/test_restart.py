@@ -1484,15 +1484,18 @@ def test_broker_that_is_not_seen_running_is_not_stopped(
     assert raised.value.code == expected_code
 
 
+@pytest.mark.parametrize(
+    ("make_restart", "reason"),
+    [(BY_METRICS, "the process found during preflight"), (BY_HOST, "it may not be running")],
+    indirect=["make_restart"],
+)
 def test_broker_is_not_stopped_if_its_host_no_longer_shows_its_process(
-    make_restart: MakeRestart,
+    make_restart: MakeRestart, reason: str
 ) -> None:
     harness = make_restart()
     harness.server.behaviour = BrokerBehaviour(is_process_visible=False)
 
-    with pytest.raises(
-        EndedEarly, match="the process found during preflight|it may not be running"
-    ):
+    with pytest.raises(EndedEarly, match=reason):
         harness.stop()
 
     assert harness.world.stops == []
