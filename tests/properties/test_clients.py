@@ -201,7 +201,7 @@ def world_with_one_locked_out_group(cluster_kind, **overrides):
     return world
 
 
-@each_cluster_kind
+@pytest.mark.parametrize("cluster_kind", WORLDS)  # each stores its marker in its own way
 def test_lockout_of_one_group_stops_at_the_first_broker_and_is_recorded(cluster_kind):
     world = world_with_one_locked_out_group(cluster_kind)
 
