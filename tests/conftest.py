@@ -8,7 +8,3 @@ pytest.register_assert_rewrite("tests.support")
 # A simulated roll makes millions of short-lived objects. By default, Python looks for cycles after
 # every 700 of them.
 gc.set_threshold(50_000)
-
-
-def pytest_collection_finish() -> None:
-    gc.freeze()  # the modules and the collected tests are never garbage
