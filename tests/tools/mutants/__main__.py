@@ -31,6 +31,7 @@ PROPERTIES = (
     "parallel_restarts",
     "option_combinations",
     "canary_and_pauses",
+    "clients",
 )
 DEFAULT_TESTS = (
     "tests/unit",

@@ -5,6 +5,8 @@ import os
 import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import ANY, Mock
 
 import pytest
 
@@ -37,6 +39,7 @@ from kafka_rolling_restart.hosts.log_errors import (
     parse_log,
     parse_segments,
 )
+from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
 from tests.support.fakes.shell import FakeShell
@@ -661,3 +664,24 @@ def test_recovery_progress_comes_from_the_containers_log_or_else_the_journal(
 
     assert parse_loaded(output, age_s=31) == {"/data": (4, 50)}
     assert parse_segments(output, age_s=31) == {("orders-3", 700)}
+
+
+def test_free_memory_is_the_limit_less_what_the_node_uses():
+    description = inspect_json(memory=1024 * 1024)
+    output = query_output([f"first_pid {PID}", f"description {description}", "memory_kb 1000"])
+
+    assert parse_container(output, PID).free_bytes == 24 * 1024
+
+
+def test_engine_of_the_stop_command_is_kept_with_its_options():
+    """The host reports only the engine's name, and podman alone would not find the container."""
+    engine = "podman --root /srv/store"
+    response = ["engine podman", f"first_pid {PID}", f"description {inspect_json()}"]
+    queries = SimpleNamespace(send=Mock(return_value=query_output(response)))
+    container = NodeContainer(queries, f"{engine} stop kafka", f"{engine} start kafka")
+    process = HostProcess(Presence.PRESENT, jvm=Jvm(0, 0, pid=PID), is_in_container=True)
+
+    container.inspect(process, start_unit=None)
+    container.inspect(process, start_unit=None)
+
+    queries.send.assert_called_with(ANY, "container", engine, PID)

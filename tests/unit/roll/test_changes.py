@@ -8,6 +8,9 @@ import pytest
 from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryDenied
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.output.report_file import document
+from kafka_rolling_restart.roll.loss_messages import describe_replacement
+from kafka_rolling_restart.rules.hazards import Signs
+from tests.simulation.machine import Machine
 from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, TaskBehaviour
 from tests.support.readers.json_report import parse_report
 from tests.support.samples.properties_files import KAFKA_SAMPLE_FILE, OPERATOR_FILE
@@ -465,3 +468,34 @@ def test_old_process_is_not_judged_while_it_is_still_a_member():
 
     assert world.run().exit_code == 0
     assert jvm_numbers == [1, 2]
+
+
+def test_check_on_the_host_that_works_is_not_repeated_before_the_stop(monkeypatch):
+    world = FileWorld(running=LONG_RETENTION, in_file=LONG_RETENTION, plan_size=1)
+    stops_at_each_check = []
+    respond = Machine._configuration
+
+    def count_and_respond(*arguments):
+        stops_at_each_check.append(len(world.stops))
+        return respond(*arguments)
+
+    world.after_preflight = lambda: monkeypatch.setattr(
+        Machine, "_configuration", count_and_respond
+    )
+
+    assert world.run().exit_code == 0
+    assert stops_at_each_check.count(0) == 1
+
+
+@pytest.mark.parametrize(
+    ("signs", "clause"),
+    [
+        (Signs(frozenset(), "0", has_sample_log_dirs=False), "its node ID is now 0"),
+        (
+            Signs(frozenset(), "", has_sample_log_dirs=True),
+            "it has the values of Kafka's sample file",
+        ),
+    ],
+)
+def test_message_says_why_a_file_counts_as_replaced(signs, clause):
+    assert describe_replacement(signs, harms={}) == f"The file was REPLACED: {clause}"

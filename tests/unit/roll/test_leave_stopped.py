@@ -11,7 +11,7 @@ from kafka_rolling_restart.errors import ExitStatus, RegistryDenied, SshError
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.output.report_file import ReportFile, document
-from kafka_rolling_restart.roll import marker
+from kafka_rolling_restart.roll import leave_stopped, marker
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from tests.simulation.schedule import (
     BrokerBehaviour,
@@ -795,3 +795,15 @@ def test_confirmed_stop_is_still_reported_if_the_host_later_becomes_unreachable(
 
     assert world.run().exit_code == ExitStatus.BROKER_DOWN
     assert "broker 1 (n1) was LEFT STOPPED" in world.ending.message
+
+
+def test_broker_that_is_known_to_be_stopped_gets_no_further_stop(monkeypatch):
+    """Broker 1 has started without its retention line, and the run has stopped it again."""
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION, post_stop=None)
+    run_until_left_stopped(world, expected_stops=2)
+    monkeypatch.setattr(leave_stopped, "Stop", raising(AssertionError("another stop")))
+    node = world.roll.plan[0]
+
+    leave_stopped.keep_stopped(world.roll, node)
+
+    assert world.roll.data_losses[node].stop_failure == ""

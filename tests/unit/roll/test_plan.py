@@ -807,3 +807,10 @@ def test_skip_that_may_omit_the_wrong_nodes_is_reported() -> None:
     assert plans.describe_skip(controller_last, [broker_3, broker_2]) == []
     # That exception does not apply with --roles all.
     assert plans.describe_skip(replace(controller_last, roles="all"), [broker_3, broker_2]) != []
+
+
+@pytest.mark.parametrize(("max_unavailable", "pace"), [(1, "one"), (3, "up to 3")])
+def test_pace_says_how_many_brokers_are_restarted_at_a_time(max_unavailable, pace):
+    line = plans.describe_health_rule(HealthRule(count=12, interval=10, limit=600), max_unavailable)
+
+    assert line.brief.text == f"{pace} at a time, after 12 healthy checks 10 s apart"

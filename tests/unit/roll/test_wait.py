@@ -2,10 +2,11 @@
 
 import pytest
 
-from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
 from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.roll.wait import renew_health
-from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind
+from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind, Schedule
+from tests.simulation.world import World
 from tests.support.worlds.elections import run_with_elections
 from tests.support.worlds.schedules import HEALTHY_BROKER
 from tests.support.worlds.single_restart import SingleRestartWorld
@@ -94,3 +95,12 @@ def test_nodes_are_still_shown_if_a_broker_is_fenced_between_two_checks() -> Non
     ]
     assert updates_while_fenced
     assert all(update.snapshot for update in updates_while_fenced)
+
+
+def test_refusal_of_an_unhealthy_cluster_says_what_to_do():
+    world = World(Schedule(brokers=(HEALTHY_BROKER,) * 3, plan_size=1))
+    world.servers[2].terminate()
+
+    assert world.run().exit_code == ExitStatus.REFUSED
+
+    assert "No broker was touched. Fix this, then try again." in world.ending.message

@@ -407,3 +407,11 @@ def test_controller_certificate_needs_the_client_auth_usage(
     chain = chain_of(ca.issue("controller", usage=ExtendedKeyUsageOID.SERVER_AUTH))
     tls = node_with_certificate(chain, is_internal=True, requires_client_certificate=is_required)
     assert verdict_codes(tls) == Codes(warnings=[AT_RISK] if is_required else [])
+
+
+def test_certificate_that_is_itself_in_the_trust_store_needs_no_ca(ca):
+    chain = issue_chain(ca)
+    store = Store("the trust store", certificates=chain[:1])
+    node = node_with_certificate(chain, trust_store=store, is_internal=True)
+
+    assert distrusted_node_ids(node, node) == []

@@ -624,3 +624,34 @@ def test_value_from_a_config_provider_stays_hidden_after_the_restart():
     changes = compare(before, as_read_at_start(after, planned=None))
 
     assert [change.name for change in changes] == [IO_THREADS]
+
+
+def test_setting_from_a_config_provider_is_not_reported_as_removed():
+    """The host does not reveal the value, but the line is still in the file."""
+    before = running_settings({"broker.rack": "a"})
+
+    assert compare(before, next_settings({}, hidden=frozenset({"broker.rack"}))) == []
+
+
+def test_password_that_appears_at_the_restart_is_reported_without_its_value():
+    after = running_settings({"ssl.key.password": None})
+
+    (change,) = compare(running_settings({}), as_read_at_start(after, planned=None))
+
+    assert (change.name, change.old, change.new) == ("ssl.key.password", NOT_SET, HIDDEN)
+
+
+def test_unchanged_line_that_takes_over_from_a_lost_one_is_not_an_edit():
+    """log.retention.ms has hidden the shorter log.retention.hours until now."""
+    before = running_settings({RETENTION_MS: "-1", RETENTION_HOURS: "24"})
+
+    (lost,) = lost_lines(before, next_settings({RETENTION_HOURS: "24"}))
+
+    assert lost.line == f"{RETENTION_MS}=-1"
+    assert lost.harm.startswith(f"the line {RETENTION_HOURS}=24")
+
+
+def test_lost_line_names_the_default_that_would_apply():
+    (lost,) = lost_lines(running_settings({RETENTION_HOURS: "720"}), next_settings({}))
+
+    assert lost.harm.startswith(f"the default {RETENTION_HOURS}=168")

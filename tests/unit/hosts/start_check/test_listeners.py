@@ -1,6 +1,8 @@
 """Parsing a node's TLS listeners from the output of the start check."""
 
-from kafka_rolling_restart.hosts.start_check.listeners import parse_listeners
+from dataclasses import replace
+
+from kafka_rolling_restart.hosts.start_check.listeners import needs_served, parse_listeners
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.tls import TlsListener
 
@@ -55,3 +57,10 @@ def test_advertised_name_from_a_provider_is_not_replaced_by_the_bound_address():
     properties = {"listeners": "A://127.0.0.1:9094"}
     (listener,) = parse_tls_listeners(["A server"], properties, hidden=["advertised.listeners"])
     assert listener.advertised_host == ""
+
+
+def test_served_certificate_is_read_only_if_the_address_is_known():
+    listener = TlsListener("A", handshake_failure="no key")
+
+    assert needs_served(replace(listener, address=("127.0.0.1", 9093)), now=0)
+    assert not needs_served(listener, now=0)
