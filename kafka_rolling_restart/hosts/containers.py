@@ -214,6 +214,18 @@ class NodeContainer:
                 )
                 yield Problem(text, code="stop-loses-data", is_urgent=True)
 
+    def abandoned_volumes(self) -> tuple[str, ...]:
+        """Return the anonymous volumes with log directories, as NAME:DESTINATION, unless the
+        commands delete them. They outlive the container, but a new one does not get them."""
+        container = self._container
+        if container is None or container.is_temporary:
+            return ()
+        for call in (*self._stop_calls, *self._start_calls):
+            if _deletes_volumes(call) or (call.verb == "rm" and call.has_flag("v", "--volumes?")):
+                return ()
+        mounts = dict.fromkeys(filter(None, map(container.mount_of, container.data_dirs)))
+        return tuple(f"{mount.name}:{mount.destination}" for mount in mounts if mount.is_anonymous)
+
     def skipped_checks(self) -> Iterator[Unchecked]:
         """Yield what `inspect` could not find out about a node that runs in a container."""
         if self.exists and self._container is None:

@@ -137,6 +137,10 @@ class Host:
         """Return where a directory of the node is, or "" if only its container has it."""
         return next(iter(self._node.container.host_paths([directory])), "")
 
+    def abandoned_volumes(self) -> tuple[str, ...]:
+        """Return the volumes on which a new container would leave the node's data behind."""
+        return self._node.container.abandoned_volumes()
+
     # Stopping and starting
 
     @property

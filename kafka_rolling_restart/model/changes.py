@@ -116,5 +116,9 @@ class DataLoss:
     """Whether the broker may have run with that file."""
     emptied_partition: str = ""
     """If it came back without its data: one partition that shows this, such as orders-0."""
+    old_volumes: tuple[str, ...] = ()
+    """The anonymous volumes that its previous container has left behind, as NAME:DESTINATION."""
+    was_erasable: bool = False
+    """Whether the plan warned that the restart may erase a log directory."""
     stop_failure: str = ""
     """Why the broker may still be running, or may start."""

@@ -8,9 +8,14 @@ from kafka_rolling_restart.model.changes import DataLoss
 from kafka_rolling_restart.registry.base import Registry, tool_options
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.hazards import LOG_DIRS, Signs
+from kafka_rolling_restart.text import quoted
 
 LOSES_DATA = "restart-loses-data"
 SPREADS = "The loss spreads to the other brokers once it leads, which may be within minutes"
+CHECK_CONSUMERS = (
+    "Consumers may have reset their offsets meanwhile, so they may repeat or skip records. Check "
+    "their groups"
+)
 MAX_TOPICS = 5  # in a message; the steps list all of them
 
 
@@ -134,23 +139,61 @@ def recovery_steps(
     moves = []
     for node, loss in losses.items():
         if loss.emptied_partition:
-            moves += _restore_directory(node, loss)
+            moves += [*_restore_data(node, loss), CHECK_CONSUMERS]
         elif loss.has_run or loss.stop_failure:
             moves += _moves(node, loss)
         elif may_have_run and loss.topics:
             moves.append(f"If {node} has never run without that line, skip the next two steps")
             moves += _moves(node, loss)
-    starts = [f"Only then, start {node}: {start_command(node)}" for node in losses]
+    starts = [_start(node, loss, start_command(node)) for node, loss in losses.items()]
     if election and any(loss.emptied_partition for loss in losses.values()):
         starts.append(f"If partitions still have no leader once it has joined, run: {election}")
     steps = dict.fromkeys([*stops, *restores, *moves, *starts])
     return [f"{number}. {step}" for number, step in enumerate(steps, 1)]
 
 
+def _start(node: Broker, loss: DataLoss, command: str) -> str:
+    if loss.old_volumes:  # the command itself may hold the old definition, so it is not printed
+        return (
+            f"Only then, start {node} in a new container with that definition. With the old "
+            "definition, it would get another empty volume"
+        )
+    return f"Only then, start {node}: {command}"
+
+
+def _restore_data(node: Broker, loss: DataLoss) -> list[str]:
+    if loss.old_volumes:
+        return _attach_volumes(node, loss)
+    if loss.was_erasable:
+        return [
+            f"The restart has probably DELETED the old log directory of {node}, as the plan "
+            f"warned. It contained {loss.emptied_partition}",
+            f"Move the log directory of {node} to a persistent disk, or for a container to a named "
+            "volume or a host directory. If you have a backup of the old one, restore it there "
+            "instead. Without a backup, the missing records cannot be recovered",
+        ]
+    return _restore_directory(node, loss)
+
+
+def _attach_volumes(node: Broker, loss: DataLoss) -> list[str]:
+    noun = "volume" if len(loss.old_volumes) == 1 else "volumes"
+    listed = ", ".join(volume.partition(":")[0] for volume in loss.old_volumes)
+    options = " ".join(f"--volume={quoted(volume)}" for volume in loss.old_volumes)
+    return [
+        f"Do NOT prune volumes on {node.host}. The previous container of {node} kept its data, "
+        f"including {loss.emptied_partition}, on the anonymous {noun} {listed}",
+        f"If the stopped container of {node} still exists, remove it, but not its volumes: they "
+        "have the records that were written since the restart",
+        f"Attach the old {noun} where the container is defined, in place of any other at that "
+        f"path: {options} (in a Compose file, declare each as an external volume with that name)",
+    ]
+
+
 def _restore_directory(node: Broker, loss: DataLoss) -> list[str]:
     steps = [
-        f"Find the old log directory of {node}, which probably still exists: inside the previous "
-        "release, or on a disk that is not mounted or attached. "
+        f"Find the old log directory of {node}: inside the previous release, or on a disk or "
+        "volume that is not mounted or attached. If it was under /tmp, on tmpfs, on a deleted "
+        "volume or among a removed container's own files, you may need a backup. "
         f"It contains {loss.emptied_partition}"
     ]
     if len(loss.log_dirs) == 1:
@@ -166,10 +209,6 @@ def _restore_directory(node: Broker, loss: DataLoss) -> list[str]:
             "If Kafka has created partitions of the old directory again in another log directory, "
             "set those aside too. It does not start with two copies of a partition"
         )
-    steps.append(
-        "Consumers may have reset their offsets meanwhile, so they may repeat or skip records. "
-        "Check their groups"
-    )
     return steps
 
 

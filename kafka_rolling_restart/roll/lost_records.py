@@ -133,13 +133,22 @@ class OffsetComparison:
             f"records are missing from {topics}, in partitions that have no other replica "
             f"({directory} fell back from offset {before[largest]} to {offsets[largest]})"
         )
-        if node.id in roll.erasable_nodes:
+        was_erasable = node.id in roll.erasable_nodes
+        if was_erasable and roll.settings.needs_confirmation:  # otherwise, nobody read the plan
             text = (
-                f"came back WITHOUT ITS DATA: {reason}. The run continues, because the plan warned "
-                "that the restart may erase its log directory"
+                f"came back WITHOUT ITS DATA: {reason}. The run continues, because you confirmed a "
+                "plan that warned that the restart may erase its log directory"
             )
             key = f"erased {node.id}"
             roll.warn_once(text, roll.label(node), code=LOSES_DATA, key=key, is_urgent=True)
             return None
-        log_dirs = running_log_dirs(settings) if settings else ()
-        return DataLoss(reason=reason, log_dirs=log_dirs, has_run=True, emptied_partition=directory)
+        # An erasable directory is the wrong place to restore to, so no step may name it.
+        log_dirs = running_log_dirs(settings) if settings and not was_erasable else ()
+        return DataLoss(
+            reason=reason,
+            log_dirs=log_dirs,
+            has_run=True,
+            emptied_partition=directory,
+            old_volumes=roll.hosts[node.id].abandoned_volumes(),
+            was_erasable=was_erasable,
+        )

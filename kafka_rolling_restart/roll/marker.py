@@ -9,6 +9,7 @@ from it, and a node is reported as down only if the cluster confirms that it is 
 
 import json
 import logging
+import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -27,6 +28,7 @@ MAX_LOCKOUT_NAMES = 5
 MAX_SHORT_LINE_CHARS = 60
 # Version 1.5.0 stored this in place of a long list, even if it had not printed the list.
 UNLISTED_TOPICS = "the topics that the earlier run listed in its output"
+OLD_VOLUME = re.compile(r"[0-9a-f]{64}:/[^:]*")
 
 
 @dataclass(frozen=True)
@@ -253,7 +255,7 @@ def _complete(loss: DataLoss) -> DataLoss:
 
 
 def _without_directories(loss: DataLoss) -> DataLoss:
-    return replace(loss, path="", log_dirs=())
+    return replace(loss, path="", log_dirs=(), old_volumes=())
 
 
 def _without_topics(loss: DataLoss) -> DataLoss:
@@ -286,7 +288,8 @@ def _loss_fields(loss: DataLoss) -> dict[str, object]:
     return {
         "lines": [(lost.line, lost.substitute, lost.intended) for lost in loss.lines],
         "replaced": loss.is_replaced,
-        "path": loss.path,
+        # what to restore: the file that has lost lines, or the volumes of an empty broker
+        "path": loss.path or ",".join(loss.old_volumes),
         "topics": loss.topics,
         "log_dirs": loss.log_dirs,
         "has_run": loss.has_run,
@@ -297,10 +300,13 @@ def _loss_fields(loss: DataLoss) -> dict[str, object]:
 def _parse_loss(fields: Mapping[str, Any]) -> DataLoss:
     lines = tuple(LostLine(*map(str, words[:3])) for words in fields.get("lines", ()))
     topics = str(fields.get("topics", UNLISTED_TOPICS))
+    path = str(fields.get("path", ""))
+    old_volumes = tuple(filter(OLD_VOLUME.fullmatch, path.split(",")))
     return DataLoss(
         lines=lines,
         is_replaced=bool(fields.get("replaced")),
-        path=str(fields.get("path", "")),
+        path="" if old_volumes else path,
+        old_volumes=old_volumes,
         topics=describe_topics_at_risk(lines) if topics == UNLISTED_TOPICS else topics,
         log_dirs=tuple(map(str, fields.get("log_dirs", ()))),
         has_run=bool(fields.get("has_run")),

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from .base import BaseLab
 from .broker import JOLOKIA_PORT, MAIN_CLASS, STOP_TIMEOUT
 from .daemon import LabError, wait_for
 from .host import Host
@@ -19,6 +20,7 @@ from .host_scripts.process import alive
 from .jars import Jars
 from .java import java_command
 from .kraft import KraftLab
+from .lab import Lab
 from .observer import PID
 from .prerequisites import missing, program
 from .sshd import Sshd
@@ -44,12 +46,14 @@ class ContainerHost(Host):
     """A host whose node runs in a container. ``podman`` is the wrapper that SSH sessions run."""
 
     def __init__(
-        self, node_id: int, address: str, directory: Path, sshd: Sshd, podman: Path
+        self, node_id: int, address: str, directory: Path, sshd: Sshd, podman: Path, volume: str
     ) -> None:
         super().__init__(node_id, address, directory, sshd)
         self._podman = podman
         self._pid_file = directory / "container.pid"
-        self._create_arguments: list[str] = []
+        self._data_volume = volume
+        self._is_created = False
+        self.create_arguments: list[str] = []
 
     def podman(self, *arguments: str) -> str:
         process = subprocess.run(
@@ -96,10 +100,10 @@ class ContainerHost(Host):
             self.directory.parent
         )  # the certificates, and the configuration of log4j
         volumes = [f"{path}:{path}:ro" for path in shared_paths]
-        volumes += [f"{properties}:{PROPERTIES}:ro", f"{self.directory / 'data'}:{DATA}"]
+        volumes += [f"{properties}:{PROPERTIES}:ro", self._data_volume]
         agent_options = f"host={self.address},port={JOLOKIA_PORT},discoveryEnabled=false"
         agent = f"-javaagent:{jars.agent}={agent_options}"
-        self._create_arguments = [
+        self.create_arguments = [
             f"--name={NAME}",
             "--cgroups=disabled",
             "--network=host",
@@ -119,9 +123,9 @@ class ContainerHost(Host):
         ]
 
     def start(self) -> None:
-        if self._create_arguments:  # deferred until the data directory has been formatted
-            self.podman("create", *self._create_arguments)
-            self._create_arguments = []
+        if not self._is_created:  # deferred until the data directory has been formatted
+            self.podman("create", *self.create_arguments)
+            self._is_created = True
         if not self.is_up():
             self.podman("start", NAME)
             wait_for("the container runs Java", self.is_up, STOP_TIMEOUT, self.log)
@@ -136,13 +140,14 @@ class ContainerHost(Host):
     def shut_down(self) -> None:
         super().shut_down()
         self.podman("rm", "--force", "--all")  # this releases podman's locks, which are global
+        self.podman("volume", "rm", "--all")
 
 
-class ContainerLab(KraftLab):
-    """Three combined nodes, each in a container named `kafka` on its host."""
+class InContainers(BaseLab):
+    """Runs each node in a container named `kafka` on its host."""
 
-    def __init__(self) -> None:
-        super().__init__(combined=True)
+    def _data_volume(self, directory: Path) -> str:
+        return f"{directory / 'data'}:{DATA}"
 
     def _make_hosts(self, ids: Iterable[int], *units: str) -> list[Host]:
         assert self._subnet is not None
@@ -155,5 +160,20 @@ class ContainerLab(KraftLab):
             directory = self.directory / address
             directory.mkdir()
             sshd = Sshd(address, directory, self.bin, self.home, self.ssh.public_key)
-            hosts.append(ContainerHost(node_id, address, directory, sshd, podman))
+            volume = self._data_volume(directory)
+            hosts.append(ContainerHost(node_id, address, directory, sshd, podman, volume))
         return hosts
+
+
+class ContainerLab(InContainers, KraftLab):
+    """Three combined nodes, with their data in host directories."""
+
+    def __init__(self) -> None:
+        super().__init__(combined=True)
+
+
+class AnonymousVolumeLab(InContainers, Lab):
+    """Three brokers with ZooKeeper, which also start on a new, unformatted volume."""
+
+    def _data_volume(self, directory: Path) -> str:
+        return DATA

@@ -1,6 +1,7 @@
 """A broker whose log directory is swapped during its restart loses no record."""
 
 import re
+import shlex
 import time
 from contextlib import closing
 from pathlib import Path
@@ -12,6 +13,7 @@ from tests.support.readers.last_lines import ending_of
 
 from .base import TOPIC
 from .command import ExitCode, run_printed_command
+from .containers import DATA, AnonymousVolumeLab, why_no_containers
 from .daemon import wait_for
 from .kraft import KraftLab
 from .lab import Lab
@@ -218,3 +220,35 @@ def test_topic_recreated_during_the_restart_is_not_reported_as_data_loss(cluster
 
     assert result.exit_code == 0, result.output
     assert "could not be compared" not in result.output, result.output
+
+
+def test_unattended_roll_stops_at_a_new_anonymous_volume_and_the_steps_restore_it(lab_cache):
+    """The commands remove and create each container, as `compose down` and `up` do."""
+    if reason := why_no_containers():
+        pytest.skip(reason)
+    lab = lab_cache.hold(object(), AnonymousVolumeLab)
+    create_single_replica_topic(lab)
+    write_records(lab, UNREPLICATED_TOPIC)
+    for host in lab.hosts:
+        definition = shlex.join(["podman", "run", "--detach", *host.create_arguments])
+        (host.directory / "up.sh").write_text(definition)
+    arguments = (
+        *(*ARGUMENTS, "--metrics", "none"),
+        *("--stop-command", "podman stop kafka && podman rm kafka"),
+        *("--start-command", f"sh {lab.directory}/{{host}}/up.sh"),
+    )
+
+    result = lab.run(*arguments, timeout=400)
+    retry = lab.run(*arguments)
+
+    print(result.output, retry.output)
+    assert "[stop-loses-data]" in result.stderr
+    assert (result.exit_code, result.code) == (ExitCode.BROKER_DOWN, LOSES_DATA)
+    assert (retry.exit_code, retry.code) == (ExitCode.REFUSED, LOSES_DATA)
+    attach = re.search(r"--volume=\S+", result.stderr)[0]
+    assert attach in retry.stderr
+
+    (emptied,) = [host for host in lab.hosts if not host.is_up()]
+    words = [attach if word == f"--volume={DATA}" else word for word in emptied.create_arguments]
+    emptied.podman("run", "--detach", *words)
+    assert count_records(lab, UNREPLICATED_TOPIC) == RECORDS

@@ -25,6 +25,12 @@ from tests.support.worlds.single_restart import raising
 SHORT_RUN = ("--check-count=2", "--check-interval=6", "--unhealthy-time-limit=60")
 
 
+def warn_in_plan(world, code):
+    for host, readiness in zip(world.hosts, world.preflight_results, strict=True):
+        with_warning = replace(readiness, warnings=(Problem("under /tmp", code=code),))
+        host.preflight = lambda _jvm, with_warning=with_warning: with_warning
+
+
 def assert_first_broker_is_left_stopped(world):
     result = world.run()
 
@@ -256,13 +262,11 @@ def test_replicated_cluster_gets_no_request_for_offsets():
 def test_loss_that_the_plan_warned_about_only_causes_a_warning(code):
     """The plan warns that the brokers will lose their data, which is stored under /tmp.
 
-    All three brokers then come back without their data. The loss was expected, so the run warns
+    All three brokers then come back without their data. The plan was confirmed, so the run warns
     once for each broker and finishes.
     """
     world = single_replica_cluster(offset_after_restart=0)
-    for host, readiness in zip(world.hosts, world.preflight_results, strict=True):
-        with_warning = replace(readiness, warnings=(Problem("under /tmp", code=code),))
-        host.preflight = lambda _jvm, with_warning=with_warning: with_warning
+    warn_in_plan(world, code)
 
     exit_code, output = world.run_quietly()
 
@@ -344,3 +348,51 @@ def test_later_runs_are_refused_until_the_broker_is_back():
     assert world.run_cli(*SHORT_RUN, "--broker-ids=2").exit_code == 0
     assert "those records are lost" in "".join(world.console.errors)
     assert marker.read(world.lock.marker) == []
+
+
+def unattended_run_with_warning(code, world):
+    warn_in_plan(world, code)
+
+    def skip_confirmation():
+        world.roll.settings = replace(world.roll.settings, no_confirm=True)
+
+    world.after_preflight = skip_confirmation
+    return world
+
+
+@pytest.mark.parametrize("code", ["reboot-loses-data", "stop-loses-data"])
+def test_warning_that_nobody_confirmed_does_not_accept_the_loss(code):
+    world = unattended_run_with_warning(code, single_replica_cluster(offset_after_restart=0))
+
+    steps = "\n".join(assert_first_broker_is_left_stopped(world).steps)
+
+    assert "probably DELETED" in steps
+    assert "Set aside" not in steps
+
+
+@pytest.mark.parametrize(
+    ("replicas", "offset"), [(1, OLD_OFFSET), (3, 0)], ids=["directory survives", "replicated"]
+)
+def test_unattended_run_finishes_despite_the_warning_if_no_record_is_lost(replicas, offset):
+    world = FileWorld(OPERATOR_FILE, OPERATOR_FILE, replication_factor=replicas)
+    world.high_watermark_of = lambda server: offset if was_restarted(server) else OLD_OFFSET
+
+    assert unattended_run_with_warning("stop-loses-data", world).run().exit_code == 0
+
+
+def test_steps_attach_the_old_volumes_and_the_marker_keeps_them():
+    volumes = (f"{'a' * 64}:/data/1", f"{'b' * 64}:/data/2")
+    world = single_replica_cluster(offset_after_restart=0)
+    world.hosts[0].abandoned_volumes = lambda: volumes
+
+    ending = assert_first_broker_is_left_stopped(
+        unattended_run_with_warning("stop-loses-data", world)
+    )
+
+    steps = "\n".join(ending.steps)
+    assert "Do NOT prune" in ending.steps[0]
+    assert f"--volume={volumes[0]} --volume={volumes[1]}" in steps
+    assert "Set aside" not in steps
+    assert world.hosts[0].start_by_hand not in steps
+    (record,) = marker.read(world.lock.marker)
+    assert record.loss.old_volumes == volumes
