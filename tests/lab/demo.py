@@ -27,6 +27,8 @@ from .producer import Producer
 ROOT = Path(__file__).parents[2]
 HTML_REPORT = Path("build", "demo.html")  # relative to `ROOT`; git ignores the directory
 EXTRA_WRITE_TIME = 2.0  # s of writing before and after the restart
+CHANGED_LINES = ("compression.type=gzip", "log.retention.hours=336")
+MISSPELLED_LINE = "num.io.thread=16"
 
 
 def main() -> int:
@@ -84,6 +86,7 @@ def run_demo(with_zookeeper: bool, metrics: str | None) -> int:
     agents = "new" if metrics == PROMETHEUS else ""
     lab: Lab | KraftLab = Lab(agents=agents) if with_zookeeper else KraftLab(agents=agents)
     with lab:
+        edit_settings(lab)
         arguments = [
             "--check-interval",
             "1",
@@ -119,6 +122,18 @@ def run_demo(with_zookeeper: bool, metrics: str | None) -> int:
         print(f"This is wrong: please report it. {restarted} of 3 brokers were restarted.")
     print(f"Report page, for your browser: {ROOT / HTML_REPORT}")
     return 0 if is_good else 1
+
+
+def edit_settings(lab: BaseLab) -> None:
+    """Give the plan something to show, and turn on the real check that reads the edits."""
+    for host in lab.hosts:
+        host.service.reads_configuration = True
+        with (host.directory / "server.properties").open("a") as properties:
+            properties.writelines(f"{line}\n" for line in (*CHANGED_LINES, MISSPELLED_LINE))
+    print("The demo has added these lines to each server.properties. Look for them in the plan:")
+    for line in CHANGED_LINES:
+        print(f"    {line}")
+    print(f"    {MISSPELLED_LINE}  (misspelled on purpose)")
 
 
 def restart(lab: BaseLab, arguments: list[str]) -> int:
