@@ -5,6 +5,7 @@ If a server closes the connection, kazoo 2.11 retries forever, and only its log 
 fails, the whole client gives up for good, even if the server was just shutting down.
 """
 
+import errno
 import json
 import logging
 import socket
@@ -15,6 +16,7 @@ from typing import Any
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import (
+    ConnectionDropped,
     ConnectionLoss,
     InvalidACLError,
     KazooException,
@@ -46,6 +48,7 @@ from kafka_rolling_restart.text import shorten
 
 LOG = logging.getLogger(__name__)
 CLOSE_TIMEOUT_S = 2.0
+MAX_SILENCE_S = 6.0  # leaves time to reach another server within the session of 10 s
 SILENT = "no response"
 UNKNOWN_NAME = "cannot resolve the host name"
 UNREACHABLE = (UNKNOWN_NAME, "Connection refused")
@@ -105,13 +108,14 @@ class Connection:
     def _make_client(self) -> Any:
         """Return a client that is not connected yet. It continues our session, if there is one."""
         access = self.access
+        servers = len(collect_hosts(self.hosts)[0])
         options: dict[str, Any] = {
             "hosts": self.hosts,
             # by default, kazoo soon waits for minutes between two tries
             "connection_retry": {"max_tries": -1, "delay": 0.1, "max_delay": 1.0},
             "logger": self._log,
             "client_id": self._session,
-            "handler": _Handler(len(collect_hosts(self.hosts)[0]), access.tls, self._connect),
+            "handler": _Handler(servers, access.tls, self._connect, self.clock),
             "use_ssl": access.tls is not None,
         }
         if access.login is not None:
@@ -397,13 +401,23 @@ class _KazooLog(logging.LoggerAdapter):  # type: ignore[type-arg]
 class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
     """Makes connections. Each of the ``servers`` gets an equal part of the session's timeout, as
     with Java's client: kazoo would give all of it to a silent server. TLS uses our context, because
-    that of kazoo adds CAs and checks no names."""
+    that of kazoo adds CAs and checks no names.
 
-    def __init__(self, servers: int, tls: Tls | None, connect: Connect | None) -> None:
+    It also leaves a server that falls silent. kazoo notices that only by an unanswered ping, and
+    sends none while we keep sending requests.
+    """
+
+    def __init__(
+        self, servers: int, tls: Tls | None, connect: Connect | None, clock: Threads
+    ) -> None:
         super().__init__()
         self._connect = connect or self._connect_directly
         self._servers = servers
         self._tls = tls
+        self._clock = clock
+        self._address: Any = None
+        self._socket: socket.socket | None = None
+        self._unanswered_since: float | None = None
 
     def _connect_directly(self, address: Any, timeout: float) -> socket.socket:
         connection: socket.socket = super().create_connection(address, timeout=timeout)
@@ -412,10 +426,37 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
     def create_connection(
         self, address: Any, hostname: str, timeout: float, **_others: object
     ) -> socket.socket:
-        plain = self._connect(address, timeout / self._servers)
-        if self._tls is None:
-            return plain
-        return self._tls.context.wrap_socket(plain, server_hostname=hostname)
+        was_silent = address == self._address and self._unanswered_since is not None
+        self._unanswered_since = None
+        if was_silent:  # kazoo has shuffled its list, but the other servers must come first
+            raise TimeoutError(errno.ETIMEDOUT, SILENT)
+        connection = self._connect(address, timeout / self._servers)
+        if self._tls is not None:
+            connection = self._tls.context.wrap_socket(connection, server_hostname=hostname)
+        self._address = address
+        self._socket = connection
+        return connection
+
+    def select(
+        self, readers: list[Any], writers: list[Any], errors: list[Any], timeout: float
+    ) -> Any:
+        """Wait for sockets. kazoo's main loop waits for two: the server's, and one that signals a
+        new request. Whenever it wakes without data from the server, it sends a request or a ping.
+        Any data ends the silence, so a server that is only slow is kept."""
+        is_main_loop = len(readers) == 2
+        if not is_main_loop or self._servers == 1:
+            return super().select(readers, writers, errors, timeout)
+        if self._unanswered_since is not None:
+            remaining_s = self._unanswered_since + MAX_SILENCE_S - self._clock.now()
+            timeout = min(timeout, max(remaining_s, 0))
+        ready = super().select(readers, writers, errors, timeout)
+        if self._socket in ready[0]:
+            self._unanswered_since = None
+        elif self._unanswered_since is None:
+            self._unanswered_since = self._clock.now()
+        elif self._clock.now() - self._unanswered_since >= MAX_SILENCE_S:
+            raise ConnectionDropped(SILENT)
+        return ready
 
 
 def _end(client: Any) -> None:

@@ -3,6 +3,7 @@
 import re
 import socket
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
@@ -40,3 +41,29 @@ def read_http_request(connection: socket.socket) -> bytes:
     while length and len(body) < int(length[1]) and (chunk := connection.recv(65536)):
         body += chunk
     return head + b"\r\n\r\n" + body if data else b""
+
+
+class Relay:
+    """Forwards connections to a server. Pass `serve` to `listening`."""
+
+    def __init__(self, server: tuple[str, int]) -> None:
+        self._server = server
+        self.connection_count = 0
+        self.forwarding = threading.Event()  # while it is clear, nothing arrives or is closed
+        self.forwarding.set()
+        self.delay_s = 0.0  # in each direction
+
+    def serve(self, client: socket.socket) -> None:
+        self.connection_count += 1
+        with client, socket.create_connection(self._server) as server:
+            threading.Thread(target=self._forward, args=(server, client), daemon=True).start()
+            self._forward(client, server)
+
+    def _forward(self, source: socket.socket, destination: socket.socket) -> None:
+        with suppress(OSError):
+            while data := source.recv(65536):
+                time.sleep(self.delay_s)
+                self.forwarding.wait()
+                destination.sendall(data)
+            self.forwarding.wait()
+            destination.shutdown(socket.SHUT_RDWR)

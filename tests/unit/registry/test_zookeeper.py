@@ -34,7 +34,7 @@ from kafka_rolling_restart.registry.zookeeper import LOGIN_S, ZooKeeper, host_of
 from kafka_rolling_restart.settings.access import KafkaAccess, ZooKeeperAccess
 from tests.simulation.clock import WorldClock
 from tests.simulation.zookeeper import RESPONSE_TIME_S, Ensemble, SimulatedConnection
-from tests.support.fakes.sockets import listening
+from tests.support.fakes.sockets import Relay, listening
 from tests.support.fakes.zookeeper import ZooKeeperHarness
 
 SSH_STILL_CONNECTING = ListenerStatus(serves=False, reason=f"127.0.0.1 {NOT_YET}")
@@ -581,3 +581,66 @@ def test_concurrent_requests_after_a_session_loss_share_one_new_session() -> Non
     # The client reconnected only once and resumed session 1, so it would keep its lock.
     assert server.connection_count == 2
     assert server.requested_session_id == 1
+
+
+class HurriedClock(Clock):
+    """Once it is started, it runs ten times as fast."""
+
+    started_at = None
+
+    def now(self):
+        return 10 * (time.monotonic() - self.started_at) if self.started_at else 0.0
+
+
+@contextmanager
+def connected_through_relays(count):
+    """Yield a connection, and its servers. It uses the first, and would choose that one again."""
+    with ExitStack() as stack:
+        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        stack.callback(listener.shutdown, socket.SHUT_RDWR)
+        FakeZooKeeperServer(listener)
+        relays = [Relay(listener.getsockname()) for _ in range(count)]
+        ports = [stack.enter_context(listening(relay.serve)) for relay in relays]
+        hosts = ",".join(f"127.0.0.1:{port}" for port in ports)
+        connection = Connection(hosts, 5.0, ZooKeeperAccess(), HurriedClock())
+        order = [("127.0.0.1", "127.0.0.1", port) for port in (ports[0], *ports)]
+        connection.client._connection._expand_client_hosts = lambda: order
+        with closing(connection):
+            connection.connect()
+            connection.clock.started_at = time.monotonic()
+            yield connection, relays
+            relays[0].forwarding.set()
+
+
+def sync_until_answered(connection, limit_s):
+    """Send requests so often that kazoo sends no ping. Return whether one was answered in time."""
+    while connection.clock.now() < limit_s:
+        with suppress(RegistryUnavailable):
+            connection.sync(timeout=0.05)
+            return True
+    return False
+
+
+def test_silent_server_is_left_despite_frequent_requests():
+    with connected_through_relays(2) as (connection, relays):
+        relays[0].forwarding.clear()
+
+        assert sync_until_answered(connection, limit_s=30)
+        assert connection.clock.now() >= 6
+        assert [relay.connection_count for relay in relays] == [1, 1]
+
+
+def test_slow_server_is_kept_even_if_every_request_times_out():
+    with connected_through_relays(2) as (connection, relays):
+        relays[0].delay_s = 0.06
+
+        sync_until_answered(connection, limit_s=10)
+        assert [relay.connection_count for relay in relays] == [1, 0]
+
+
+def test_only_server_is_kept_while_it_is_silent():
+    with connected_through_relays(1) as (connection, relays):
+        relays[0].forwarding.clear()
+
+        assert not sync_until_answered(connection, limit_s=10)
+        assert connection.client.connected
