@@ -19,7 +19,7 @@ from kafka_rolling_restart.hosts.ssh.connect import Access, Connecting, Links, f
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.parallel import CallTimedOut
 from kafka_rolling_restart.settings.secret import Secret
-from kafka_rolling_restart.text import masked
+from kafka_rolling_restart.text import excerpt, masked
 
 LOG = logging.getLogger(__package__)
 MAX_COMMAND_SHOWN = 300  # characters of a command in messages
@@ -308,6 +308,10 @@ class SshSession:
         seconds = time.monotonic() - began
         if status is None:
             text = f"`{name}` did not finish within {seconds:.0f} s"
+            if stderr and secret is None:  # another program may echo its input
+                text += (
+                    f". It never began, and the login ({self._where}) printed: {excerpt(stderr)}"
+                )
             raise NotEnded(text, sent=True, code="command-end-not-seen")
         result = CommandResult(name, status, stdout, seconds, stderr)
         logged = replace(result, answer="", stderr="") if script else result
@@ -370,7 +374,8 @@ def _no_session_reason(error: Exception, limit: float) -> str:
 
 def _read_until_exit(channel: Any, deadline: float) -> tuple[int | None, str, str]:
     """Read both streams until the command exits. Return its exit code (None if it was not seen),
-    and the tails of stdout and stderr."""
+    and the tails of stdout and stderr. The output of a command that is still running is left out.
+    """
     stdout = stderr = b""
     exited_at = None
     while True:
@@ -397,13 +402,19 @@ def _read_until_exit(channel: Any, deadline: float) -> tuple[int | None, str, st
     channel.close()
     if status == -1:
         raise EOFError("closed by the host without an exit code")
+    if status is None and _may_have_begun(stdout + stderr):
+        return None, "", ""
     return status, *_own_output(stdout, stderr)
+
+
+def _may_have_begun(output: bytes) -> bool:
+    return BEGIN.encode() in output or len(output) >= TAIL
 
 
 def _own_output(stdout: bytes, stderr: bytes) -> tuple[str, str]:
     """Return what the command itself wrote to stdout and stderr. If the host ran another program
     instead, such as `nologin`, return all of its output as stderr."""
-    if BEGIN.encode() not in stdout + stderr and len(stdout + stderr) < TAIL:
+    if not _may_have_begun(stdout + stderr):
         return "", (stderr + stdout).decode("utf-8", "replace").strip()
     return _own_lines(stdout), _own_lines(stderr)
 

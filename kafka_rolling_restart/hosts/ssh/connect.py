@@ -28,7 +28,7 @@ from kafka_rolling_restart.hosts.ssh.known_hosts import (
     Printed,
     Trust,
 )
-from kafka_rolling_restart.hosts.ssh.login import Credentials, Transport
+from kafka_rolling_restart.hosts.ssh.login import Credentials, Transport, log_in_without_credentials
 from kafka_rolling_restart.local_system import limit_unacknowledged_time
 from kafka_rolling_restart.network import Names, connect
 
@@ -241,7 +241,11 @@ class Connecting:
             known = self._access.known_hosts.of(files, target.known_as)
         self._verify(target, known, transport.get_remote_server_key())
         transport.auth_timeout = target.timeouts.login
-        self._access.credentials.log_in(transport, target, is_last=target is self._target)
+        try:
+            self._access.credentials.log_in(transport, target, is_last=target is self._target)
+        except paramiko.AuthenticationException:
+            if not log_in_without_credentials(transport, target.user):
+                raise
         transport.set_keepalive(KEEPALIVE_S)
 
     def _verify(self, target: Target, known: KnownEntries, presented: Any) -> None:

@@ -7,9 +7,10 @@ import io
 import os
 import socket
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from shlex import quote
 from typing import Any
@@ -272,25 +273,72 @@ def _answer_nothing(transport: Any, user: str) -> None:
         transport.auth_interactive(user, answers)
 
 
+def log_in_without_credentials(transport: Any, user: str) -> bool:
+    """Try the method `none`, which servers accept if the network has identified the user. Unlike in
+    ssh, it comes last, so that other logins need no extra attempt. Return whether it worked."""
+    with suppress(paramiko.SSHException, EOFError, OSError):
+        transport.auth_none(user)
+    return bool(transport.is_authenticated())
+
+
 class Transport(paramiko.Transport):
-    """A connection that signs with a key only after the server has accepted that key. By default,
-    paramiko signs with every key that it tries."""
+    """A connection that logs in as ssh does: see `_Login` and `_KeyLogin`."""
 
     def auth_publickey(self, username: str, key: Any, event: Any = None) -> list[str]:
-        self.auth_handler = handler = _KeyLogin(self)
-        event = threading.Event()
-        handler.auth_publickey(username, key, event)
-        return handler.wait_for_response(event)
+        login = _KeyLogin(self)
+        return login.attempt(partial(login.auth_publickey, username, key))
+
+    def auth_password(
+        self, username: str, password: str, event: Any = None, fallback: bool = False
+    ) -> list[str]:
+        login = _Login(self)
+        return login.attempt(partial(login.auth_password, username, password))
+
+    def auth_interactive(self, username: str, handler: Any, submethods: str = "") -> list[str]:
+        login = _Login(self)
+        return login.attempt(partial(login.auth_interactive, username, handler))
+
+    def auth_none(self, username: str) -> list[str]:
+        login = _Login(self)
+        return login.attempt(partial(login.auth_none, username))
 
 
-class _KeyLogin(AuthHandler):
+class _Login(AuthHandler):
+    """One attempt to log in. Only the first of a connection requests the service `ssh-userauth`.
+    paramiko would repeat that request, and servers built on Go's x/crypto/ssh then disconnect."""
+
+    # inherited from paramiko, but missing from its type stubs
+    _parse_service_accept: Any
+    transport: Any
+
+    def attempt(self, send: Callable[[threading.Event], None]) -> list[str]:
+        """Return the further methods that the server requires. Raises `paramiko.SSHException`."""
+        if not self.transport.is_active():
+            raise paramiko.SSHException("the server closed the connection")
+        self._is_first = self.transport.auth_handler is None
+        self.transport.auth_handler = self
+        responded = threading.Event()
+        send(responded)
+        return self.wait_for_response(responded)
+
+    def _request_auth(self) -> None:
+        if self._is_first:
+            original: Any = super()
+            original._request_auth()
+            return
+        acceptance = paramiko.Message()
+        acceptance.add_string("ssh-userauth")
+        acceptance.rewind()
+        self._parse_service_accept(acceptance)
+
+
+class _KeyLogin(_Login):
     """Offers one key without a signature first, as ssh does, because signing may need a touch or a
     confirmation. Other keys can still be tried after an error."""
 
     # inherited from paramiko, but missing from its type stubs
     _get_key_type_and_bits: Any
     _finalize_pubkey_algorithm: Any
-    transport: Any
     username: Any
     auth_event: Any
 

@@ -14,7 +14,8 @@ from types import SimpleNamespace
 
 import paramiko
 import pytest
-from paramiko.common import AUTH_SUCCESSFUL, OPEN_SUCCEEDED
+from paramiko.auth_handler import AuthHandler
+from paramiko.common import AUTH_FAILED, AUTH_SUCCESSFUL, OPEN_SUCCEEDED
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import SshError
@@ -311,3 +312,70 @@ def test_login_waits_for_a_free_slot_until_the_timeout(
     # All slots are occupied again, and this time the timeout has passed.
     monkeypatch.setattr(time, "monotonic", lambda: 1.0)
     assert slots.take(patience=0.01) != release_slot
+
+
+class StrictSshd(FakeSshd):
+    """Accepts one credential. Like Go's x/crypto/ssh, it allows only one service request."""
+
+    def __init__(self, accepted, key_names):
+        self._accepted = accepted
+        self._key_names = key_names
+        self.attempts = []
+
+    def serve(self, connection):
+        server = paramiko.Transport(connection)
+        server.add_server_key(HOST_KEY)
+        handler = server.auth_handler = AuthHandler(server)
+        accept_service = handler._parse_service_request
+        handler._parse_service_request = lambda request: (
+            server.close() if self.attempts else accept_service(request)
+        )
+        server.start_server(threading.Event(), self)
+
+    def _check(self, credential):
+        self.attempts.append(credential)
+        return AUTH_SUCCESSFUL if credential == self._accepted else AUTH_FAILED
+
+    def get_allowed_auths(self, username):
+        return "publickey," + ("keyboard-interactive" if self._accepted == "prompt" else "password")
+
+    def check_auth_publickey(self, username, key):
+        return self._check(self._key_names[key])
+
+    def check_auth_password(self, username, password):
+        return self._check("password")
+
+    def check_auth_interactive(self, username, submethods):
+        return self._check("prompt")
+
+    def check_auth_none(self, username):
+        return self._check("none")
+
+
+@pytest.mark.parametrize(
+    "attempts",
+    [
+        ["key 1", "key 2", "key 2"],  # an accepted key is sent again, with a signature
+        ["key 1", "password"],
+        ["key 1", "password", "prompt"],
+        ["none"],
+        ["key 1", "none"],
+    ],
+    ids=", ".join,
+)
+def test_login_reaches_the_accepted_method_with_one_service_request(target, tmp_path, attempts):
+    names = sorted({name for name in attempts if name.startswith("key")})
+    key_names = {paramiko.ECDSAKey.generate(): name for name in names}
+    for key, name in key_names.items():
+        key.write_private_key_file(tmp_path / name)
+    password = Secret("hunter2") if "password" in attempts else None
+    credentials = Credentials(Secrets(environ={}, ask=None), Passwords(ssh=password))
+    server = StrictSshd(attempts[-1], key_names)
+
+    with listening(server.serve) as port:
+        target = replace(target, port=port, keys=tuple(tmp_path / name for name in names))
+        credentials.open([target])
+        access = Access(credentials, shell="/bin/sh", warn=print_warning)
+        SshHost(target, access, Clock()).connect().close()
+
+    assert server.attempts == attempts

@@ -29,6 +29,7 @@ from kafka_rolling_restart.hosts.ssh.client import (
 from kafka_rolling_restart.hosts.ssh.connect import Links
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.parallel import start_thread
+from kafka_rolling_restart.settings.secret import Secret
 from tests.support.fakes.common import FakeClock
 
 
@@ -608,3 +609,38 @@ def test_error_from_the_login_shell_is_kept_if_the_command_never_ran() -> None:
     stdout, stderr = _own_output(stdout=b"", stderr=b"This account is not available")
     assert stdout == ""
     assert stderr == "This account is not available"
+
+
+class PrintsAndHangs(FakeChannel):
+    def __init__(self, output):
+        super().__init__(send_fails=False, closes_channel=False)
+        self._chunks = [output.encode()]
+
+    def recv_ready(self):
+        return bool(self._chunks)
+
+    def recv(self, _size):
+        return self._chunks.pop()
+
+
+CLOUD_IMAGE_NOTICE = 'Please login as the user "admin" rather than the user "root".'
+
+
+@pytest.mark.parametrize(
+    ("output", "secret", "shown"),
+    [
+        (f"{CLOUD_IMAGE_NOTICE}\n\n", None, CLOUD_IMAGE_NOTICE),
+        ("token=hunter2", None, "token=***"),
+        ("hunter2", Secret("hunter2"), ""),
+        (f"Welcome\n{BEGIN}\nhunter2", None, ""),
+    ],
+    ids=["forced command", "masked", "echoed password", "the command's own output"],
+)
+def test_timeout_shows_only_what_a_forced_command_printed(output, secret, shown):
+    transport = FakeTransport()
+    transport.open_session = lambda timeout: PrintsAndHangs(output)
+    with pytest.raises(NotEnded) as raised:
+        SshSession(transport, Links(), "ssh root@n1").run("id -u", 0.01, secret)
+
+    assert str(raised.value).partition("(ssh root@n1) printed: ")[2] == shown
+    assert "hunter2" not in str(raised.value)
