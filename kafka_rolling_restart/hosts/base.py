@@ -57,6 +57,8 @@ class Unchecked:
     """What was not checked, such as "the configuration"."""
     reason: str
     """Why not, and what would allow it. If privileges are missing: `OwnerQueries.obstacle`."""
+    is_failure: bool = False
+    """Whether a failure prevented the check, rather than a standing limit."""
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,6 @@ import json
 import posixpath
 import re
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.errors import SshError
@@ -144,20 +143,24 @@ class NodeContainer:
         self._pid: int | None = None  # of the node's process, if an engine runs it
         self._container: Container | None = None
         self._sees_process = False
+        self._failure = ""  # why `inspect` did not finish
 
     def inspect(self, process: HostProcess, start_unit: Unit | None) -> None:
         """Find out how the node's container is run, if it has one. Never raises."""
         self._pid = None
         self._container = None
+        self._failure = ""
         self._sees_process = process.jvm is not None
         unit_runs_engine = start_unit is not None and PROGRAM.fullmatch(start_unit.program)
         if not process.is_in_container and not unit_runs_engine:
             return
-        with suppress(SshError):
+        try:
             if self._stop_unit or self._start_unit:
                 self._read_units()
             if process.is_in_container and process.jvm and process.jvm.pid:
                 self._read_container(process.jvm.pid)
+        except SshError as error:
+            self._failure = str(error)
 
     def _read_units(self) -> None:
         start_unit = self._start_unit or self._stop_unit
@@ -228,7 +231,9 @@ class NodeContainer:
 
     def skipped_checks(self) -> Iterator[Unchecked]:
         """Yield what `inspect` could not find out about a node that runs in a container."""
-        if self.exists and self._container is None:
+        if self._failure:
+            yield Unchecked("the container's volumes", self._failure, is_failure=True)
+        elif self.exists and self._container is None:
             yield Unchecked("the container's volumes", self._why_not_shown())
             yield Unchecked("the container's stop timeout", self._why_not_shown())
         elif (self._stop_calls or self._start_calls) and not self._sees_process:

@@ -67,6 +67,7 @@ EXITING = 0x4
 ENDING = "is exiting"
 SSHD = ("ssh.service", "sshd.service")
 LISTENER = re.compile(r".*://\[?(.*?)\]?:(\d+)\Z")
+TYPE_AND_PATH = re.compile(r"(?P<type>.+?) (?P<path>\.?/.*)")  # a type may be "UNKNOWN (0x1234)"
 DEFAULT_LOG_DIR = "/tmp/kafka-logs"  # Kafka's own
 ANY_ADDRESS = ("", "0.0.0.0", "::")
 UNKNOWN_DIRS = (
@@ -366,8 +367,8 @@ def _data_dir_values(pairs: Sequence[tuple[str, str]]) -> tuple[str, ...]:
 
 def file_system_types(output: str) -> dict[str, str]:
     """Return the type for each directory in the response to `file_systems` or `disk_space`."""
-    lines = (value.partition(" ") for key, value in parse(output) if key == "type")
-    return {path: kind for kind, _, path in lines}
+    lines = (TYPE_AND_PATH.fullmatch(value) for key, value in parse(output) if key == "type")
+    return {line["path"]: line["type"] for line in lines if line}
 
 
 def volatile_dirs(types: Mapping[str, str]) -> list[str]:

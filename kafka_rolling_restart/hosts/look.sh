@@ -102,6 +102,15 @@ END
     timeout -s KILL "$limit" sh -c 'cd "$0" && exec "$@"' "$place" "$@"
 }
 
+# say_if_inaccessible PLACE DIRECTORY...: is one of them missing, or closed to us? Otherwise, a query of its
+# file system has failed or timed out.
+say_if_inaccessible() {
+    place=$1
+    shift
+    as_owner 2 "$place" ls -dL -- "$@" > /dev/null
+    case $? in 1 | 2) say inaccessible yes ;; esac
+}
+
 # Print what ages are measured from: the clock, and when `cat` started. Not /proc/uptime: in a container
 # of LXC it is the container's, but the start times in /proc/PID/stat are the host's. The clock comes
 # first: on a busy host, processes then look older, so no change after their start is missed.
@@ -502,7 +511,7 @@ log_dirs() {
 file_systems() {
     owner=$1
     shift
-    as_owner 2 / stat -f -c 'type %T %n' -- "$@"
+    as_owner 2 / stat -f -c 'type %T %n' -- "$@" || say_if_inaccessible / "$@"
 } 2> /dev/null
 
 # disk_space PID DIRECTORY...: the block size, and the total, free and available blocks of the file system of
@@ -517,7 +526,7 @@ disk_space() {
         set -- "$@" ".$directory"
     done
     as_owner 2 "$origin" stat -f -c 'blocks %S %b %f %a %n
-type %T %n' -- "$@"
+type %T %n' -- "$@" || say_if_inaccessible "$origin" "$@"
 } 2> /dev/null
 
 # log COMMAND UNIT INVOCATION DIRECTORY SECONDS OWNER [PATTERN]: the end of a node's log: from the command, if

@@ -35,6 +35,7 @@ class OwnerQueries:
         self.obstacle = OWNER_UNKNOWN
         """Why queries lack the privileges of the node's user, and what would change that. Empty if
         they have them."""
+        self.has_sudo_failed = False
 
     @property
     def uses_sudo(self) -> bool:
@@ -46,6 +47,7 @@ class OwnerQueries:
         node's unit. Never raises."""
         self._shell = None
         self.obstacle = ""
+        self.has_sudo_failed = False
         if self._privileges.is_root or owner.uid == self._privileges.login_uid:
             return
         if not owner.uid.isdecimal():
@@ -63,6 +65,7 @@ class OwnerQueries:
                 return output
             # There is no second attempt, because hosts count and report the failed ones.
             self._shell = None
+            self.has_sudo_failed = True
             self.obstacle = (
                 f"`{shell}` failed, although sudoers allows it. Run it on the host to see why"
             )

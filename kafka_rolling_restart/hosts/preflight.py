@@ -1,7 +1,8 @@
 """Check a node's host before any node is stopped.
 
 `HostPreflight.run` lists the steps in order. A problem stops the run: add a new one there. A
-warning does not: add a new one to `_find_warnings`. A skipped check must add an `Unchecked`.
+warning does not: add a new one to `_find_warnings`, or to `_check_log_dirs` if it is about a log
+directory. A skipped check must add an `Unchecked`.
 What later steps of the run need to know about the node goes into its `Profile`, in `_make_profile`.
 """
 
@@ -210,7 +211,7 @@ class HostPreflight:
         """Add the directories of the node's data and log, which are only for warnings. Also add the
         node's user, who may read them and will run its next process, and find out whether the login
         may act as that user. Never raises."""
-        profile = replace(profile, unknown_dirs_reason=UNREAD_FILE)  # if a query fails
+        profile = replace(profile, unknown_dirs_reason=UNREAD_FILE, has_settings_query_failed=True)
         with suppress(SshError):
             pairs = parse(self._queries.send(QUERY_TIMEOUT_S, "settings", pid))
             owner = dict(pairs).get("owner", "")
@@ -223,8 +224,12 @@ class HostPreflight:
             )
             if self._owner_queries.uses_sudo and not was_file_read(pairs):  # it may be private
                 pairs = parse(self._owner_queries.send(QUERY_TIMEOUT_S, "settings", pid))
-            reason = self._unknown_dirs_reason(pairs)
-            profile = replace(profile, data_dirs=data_dirs(pairs), unknown_dirs_reason=reason)
+            profile = replace(
+                profile,
+                data_dirs=data_dirs(pairs),
+                unknown_dirs_reason=self._unknown_dirs_reason(pairs),
+                has_settings_query_failed=not pairs or self._owner_queries.has_sudo_failed,
+            )
             settings = node_settings(pairs)
             log_dirs = self._node.container.host_paths(settings.log_dirs)
             settings = replace(settings, log_dirs=log_dirs)
@@ -247,28 +252,38 @@ class HostPreflight:
         self, jvm: Jvm | None, profile: Profile
     ) -> tuple[list[Problem], list[Unchecked]]:
         """Return the warnings about the log directories, and what was skipped. Never raises."""
-        warnings: list[Problem] = []
-        reasons = [profile.unknown_dirs_reason]
+        skipped = []
+        if reason := profile.unknown_dirs_reason:
+            skipped.append(Unchecked(LOG_DIRS, reason, profile.has_settings_query_failed))
         directories = [path for path in profile.data_dirs if path.startswith("/")]
-        if jvm is not None and directories:
-            output = self._try_query("disk_space", jvm.pid, *directories)
-            disks = parse_disk_space(output)
-            warnings += find_full_disks(disks)
-            types = self._file_system_types(directories, output, profile.owner)
+        if jvm is None or not directories:
+            return [], skipped
+        space_output = self._try_query("disk_space", jvm.pid, *directories)
+        disks = parse_disk_space(space_output)
+        warnings = list(find_full_disks(disks))
+        if len(disks) < len(directories):
+            skipped.append(self._unmeasured(space_output))
+        if self._node.reboots and (host_paths := self._node.container.host_paths(directories)):
+            types_output = self._try_query("file_systems", profile.owner, *host_paths)
+            types = self._file_system_types(directories, types_output, space_output)
             warnings += _find_volatile_data(types)
-            if len(disks) < len(directories) or not all(types.values()):
-                reasons.append(self._owner_queries.obstacle or UNMEASURED_DIRS)
-        return warnings, [Unchecked(LOG_DIRS, reason) for reason in reasons if reason]
+            if not all(types.values()):
+                skipped.append(self._unmeasured(types_output))
+        return warnings, skipped
+
+    def _unmeasured(self, output: str) -> Unchecked:
+        """Explain a response that lacks the file system of a log directory."""
+        obstacle = self._owner_queries.obstacle
+        if "inaccessible" not in dict(parse(output)):
+            return Unchecked(LOG_DIRS, UNMEASURED_DIRS, is_failure=True)
+        return Unchecked(LOG_DIRS, obstacle or UNMEASURED_DIRS, self._owner_queries.has_sudo_failed)
 
     def _file_system_types(
-        self, directories: Sequence[str], disk_space_output: str, owner: str
+        self, directories: Sequence[str], file_systems_output: str, disk_space_output: str
     ) -> dict[str, str]:
-        """Return the type for the host path of each directory, or "" if it is unknown. That matters
-        only for --reboot."""
+        """Return the type for the host path of each directory, or "" if it is unknown."""
         container = self._node.container
-        if not self._node.reboots or not (host_paths := container.host_paths(directories)):
-            return {}
-        types = file_system_types(self._try_query("file_systems", owner, *host_paths))
+        types = file_system_types(file_systems_output)
         # Only root may search an engine's directory of volumes, but a container sees its own.
         types_in_container = file_system_types(disk_space_output) if container.exists else {}
         return {

@@ -23,5 +23,7 @@ class Profile:
     """The log directories in its properties file, including that of the metadata log."""
     unknown_dirs_reason: str = ""
     """The reason why there may be further ones, such as a config provider or an unreadable file."""
+    has_settings_query_failed: bool = False
+    """Whether a failed query is that reason."""
     no_guard_reason: str = ""
     """The reason why the guard cannot work on this host."""

@@ -136,15 +136,17 @@ def _brief(group: Sequence[tuple[Problem, Broker]]) -> Brief:
     return Brief(label, problem.text, section="")
 
 
-def describe_unchecked(hosts: Iterable[Readiness]) -> list[str]:
+def describe_unchecked(hosts: Iterable[Readiness], failures: bool = False) -> list[str]:
     """Return one line for each reason why checks were skipped, with the checks and the number of
-    nodes. Nodes that have a problem are left out, because it may be the cause."""
+    nodes. Nodes that have a problem are left out, because it may be the cause. ``failures``
+    selects the checks that a failure prevented, instead of the standing limits."""
     counts: Counter[tuple[str, str]] = Counter()
     for host in hosts:
         if host.problems:
             continue
-        for reason in dict.fromkeys(check.reason for check in host.unchecked):
-            subjects = [check.subject for check in host.unchecked if check.reason == reason]
+        checks = [check for check in host.unchecked if check.is_failure == failures]
+        for reason in dict.fromkeys(check.reason for check in checks):
+            subjects = [check.subject for check in checks if check.reason == reason]
             counts[" or ".join(dict.fromkeys(subjects)), reason] += 1
     return [
         f"the preflight did not check {subjects} of {counted(count, 'node')}: {reason}"

@@ -268,6 +268,8 @@ def report_notes(
         roll.report.say(f"NOTE: {note.text}", about, code=note.code, brief=brief)
     for text in describe_unchecked(ready.values()):
         roll.report.say(f"NOTE: {text}", code="configuration-unchecked")
+    for text in describe_unchecked(ready.values(), failures=True):
+        roll.report.warn(text, code="configuration-unchecked", is_urgent=True)
     warnings = {node_id: host.warnings for node_id, host in ready.items()}
     for warning, about, brief in list_problems(roll.brokers, warnings):
         roll.report.warn(

@@ -50,7 +50,8 @@ class StartCheck:
             output = self._send_check(jvm, program)
         except SshError as error:
             # A failure that was seen stays known. Anything else may have changed meanwhile.
-            self.result = replace(unchecked_because(str(error)), broken=self.result.broken)
+            failed = unchecked_because(str(error), is_failure=True)
+            self.result = replace(failed, broken=self.result.broken)
         else:
             self.result = judge_configuration(output, self.result, jvm.start_ms if jvm else 0)
         tls = replace(
@@ -101,7 +102,7 @@ class StartCheck:
     def skipped_checks(self) -> Iterator[Unchecked]:
         """Yield what the last `check_running` did not check."""
         for reason in self.result.unchecked:
-            yield Unchecked(SETTINGS, reason)
+            yield Unchecked(SETTINGS, reason, is_failure=reason in self.result.failures)
         settings = self.result.settings
         if settings is not None and not settings.is_path_certain:
             reason = (
@@ -110,7 +111,8 @@ class StartCheck:
             )
             yield Unchecked(SETTINGS, reason)
         for subject in self.result.denied:
-            yield Unchecked(subject, self._queries.obstacle or OTHER_GROUPS)
+            reason = self._queries.obstacle or OTHER_GROUPS
+            yield Unchecked(subject, reason, is_failure=self._queries.has_sudo_failed)
 
     def _send_check(self, jvm: Jvm | None, program: str) -> str:
         mark, files = self.result.mark, self.result.files

@@ -21,6 +21,7 @@ CLASS_VERSIONS = re.compile(r"version (\d+)\.\d+\).*?up to (\d+)")
 CLASS_VERSION_OFFSET = 44  # class file version 61 is Java 17
 MAX_DEFINITIONS_BYTES = 2**20
 INCONCLUSIVE = "Kafka's own check was inconclusive"
+JAVA_FAILURE = "the check failed: "  # how StartCheck.java marks an error of its own
 # the subjects of `Unchecked`
 SETTINGS = "the configuration"
 LOG_DIRS = "the log directories"
@@ -38,6 +39,8 @@ class Configuration:
     """Directories in ``log.dirs`` whose names Kafka rejects. A long list ends with "and N more"."""
     unchecked: tuple[str, ...] = ()
     """The reasons why parts were not checked, other than a lack of privileges."""
+    failures: tuple[str, ...] = ()
+    """Those of these reasons that are failures, and not standing limits."""
     denied: tuple[str, ...] = ()
     """What was not checked because the check lacked the privileges of the node's user."""
     settings: NextSettings | None = None
@@ -72,7 +75,7 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
         reason = values.get("unchecked", INCONCLUSIVE)
         if "lacks_access" in values and "unchecked" in values:
             return Configuration(denied=(SETTINGS, LOG_DIRS), tls=NodeTls(unchecked=reason))
-        return unchecked_because(reason)
+        return unchecked_because(reason, is_failure="unchecked" not in values)
     settings = _parse_settings(pairs, started_ms, path, is_path_certain="uncertain" not in values)
     listeners = parse_listeners(pairs, settings or NextSettings(), started_ms)
     unchecked = _values(pairs, "unchecked")
@@ -89,6 +92,7 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
         doubts=doubts,
         stray_dirs=_values(pairs, "stray_dir"),
         unchecked=unchecked,
+        failures=tuple(reason for reason in unchecked if reason.startswith(JAVA_FAILURE)),
         denied=_denied(pairs),
         settings=settings,
         tls=NodeTls(tuple(listeners), now, unchecked="; ".join((*unchecked, *doubts))),
@@ -97,8 +101,9 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
     )
 
 
-def unchecked_because(reason: str) -> Configuration:
-    return Configuration(unchecked=(reason,), tls=NodeTls(unchecked=reason))
+def unchecked_because(reason: str, is_failure: bool = False) -> Configuration:
+    failures = (reason,) if is_failure else ()
+    return Configuration(unchecked=(reason,), failures=failures, tls=NodeTls(unchecked=reason))
 
 
 def java_lines(output: str) -> Pairs:

@@ -11,6 +11,8 @@ from unittest.mock import ANY, Mock
 import pytest
 
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.errors import SshError
+from kafka_rolling_restart.hosts.base import Unchecked
 from kafka_rolling_restart.hosts.containers import (
     Container,
     ContainerExit,
@@ -707,3 +709,18 @@ def test_only_an_anonymous_volume_that_is_not_deleted_can_be_attached_again(
     host.preflight(jvm=None)
 
     assert host.abandoned_volumes() == ((f"{volume}:/tmp",) if is_abandoned else ())
+
+
+def test_failed_inspection_is_reported_as_a_failure():
+    shell = quadlet_shell()
+    run = shell.run
+
+    def time_out_on_the_container(command, *arguments, **options):
+        if command == "sh -s container":
+            raise SshError("timed out")
+        return run(command, *arguments, **options)
+
+    shell.run = time_out_on_the_container
+
+    failure = Unchecked("the container's volumes", "timed out", is_failure=True)
+    assert failure in host_of(shell).preflight(None).unchecked

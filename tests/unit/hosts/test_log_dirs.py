@@ -17,6 +17,7 @@ from kafka_rolling_restart.hosts.facts import (
     UNKNOWN_DIRS,
     NodeSettings,
     are_used_by,
+    file_system_types,
     left_unclean,
     node_settings,
     parse,
@@ -308,3 +309,19 @@ def test_failed_query_about_log_directories_is_reported_as_unchecked(
     readiness = preflight_for_reboot(broker, FailingShell())
 
     assert unchecked_log_dirs(readiness) == reasons
+    assert [check.reason for check in readiness.unchecked if check.is_failure] == reasons
+
+
+def test_directory_that_does_not_exist_is_not_a_failed_query(broker):
+    """A controller with metadata.log.dir never creates its log.dirs."""
+    broker.write_properties(f"log.dirs={broker.log_dirs[0]}/unused")
+    readiness = preflight_for_reboot(broker)
+
+    assert unchecked_log_dirs(readiness) == [UNMEASURED_DIRS]
+    assert not any(check.is_failure for check in readiness.unchecked)
+
+
+@pytest.mark.parametrize("kind", ["ext2/ext3", "UNKNOWN (0x1234)"])
+@pytest.mark.parametrize("path", ["/data /1", "./data"])
+def test_file_system_type_and_path_may_both_have_spaces(kind, path):
+    assert file_system_types(f"type {kind} {path}\nend") == {path: kind}

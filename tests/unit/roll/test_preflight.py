@@ -21,9 +21,12 @@ from kafka_rolling_restart.roll.preflight import (
 )
 from kafka_rolling_restart.roll.roll import Roll
 from tests.simulation.cli_world import CliWorld
+from tests.simulation.machine import Machine
 from tests.simulation.schedule import Operator, Schedule, TaskBehaviour
 from tests.support.fakes.common import HEALTHY_METRICS
 from tests.support.fakes.watch import PROXY_REFUSED, FakeMetricsSource
+from tests.support.samples.properties_files import OPERATOR_FILE
+from tests.support.worlds.file_world import FileWorld
 from tests.support.worlds.schedules import HEALTHY_BROKER
 from tests.support.worlds.single_restart import SingleRestartWorld, Task, raising, silence_metrics
 
@@ -283,3 +286,29 @@ def test_slow_host_is_reported_every_30_s_instead_of_every_5_s():
     preflight(world.make_roll(), controller=1, commands=lambda _node: ("stop", "start"))
 
     assert world.output.count("0 of 1 hosts checked") == 2
+
+
+@pytest.mark.parametrize(
+    ("query", "response", "is_printed"),
+    [
+        ("_disk_space", [], True),
+        ("_disk_space", ["inaccessible yes"], False),
+        ("_configuration", [], True),
+        ("_configuration", ["unchecked its executable is not Java"], False),
+        (
+            "_configuration",
+            ["check_begun", "check_unchecked the check failed: x", "check_finished"],
+            True,
+        ),
+    ],
+)
+def test_quiet_prints_a_failed_check_but_no_standing_limit(
+    monkeypatch, query, response, is_printed
+):
+    monkeypatch.setattr(Machine, query, lambda *_arguments: iter(response))
+    world = FileWorld(OPERATOR_FILE, OPERATOR_FILE, plan_size=1)
+
+    exit_code, output = world.run_quietly()
+
+    assert exit_code == 0
+    assert ("the preflight did not check" in output) == is_printed
