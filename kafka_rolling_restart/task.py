@@ -9,6 +9,7 @@ import os
 import re
 import shlex
 import sys
+import traceback
 import types
 from abc import ABC, abstractmethod
 from argparse import ArgumentParser, Namespace  # noqa: F401  tasks may import *
@@ -177,9 +178,8 @@ def _classes(task: str, kinds: Sequence[tuple[type, ...]]) -> list[type]:
                 "tool from the module's directory, or set PYTHONPATH",
                 code="task-not-found",
             ) from error
-        see_where = shlex.join([sys.executable, "-c", f"import {name}"])
         raise UsageError(
-            f"--task {task}: cannot be imported: {describe(error)}. For a traceback: {see_where}",
+            f"--task {task}: cannot be imported: {_explain(error)}",
             code="task-not-usable",
         ) from error
     path = os.path.join(directory, name.replace(".", os.sep))
@@ -197,6 +197,37 @@ def _classes(task: str, kinds: Sequence[tuple[type, ...]]) -> list[type]:
             code="task-not-usable",
         )
     return classes
+
+
+def _explain(error: BaseException) -> str:
+    """Describe an error in a task's code, with its place and what to do about a missing module."""
+    places = [
+        f"{frame.filename}, line {frame.lineno}"
+        for frame in traceback.extract_tb(error.__traceback__)
+        if frame.filename not in (__file__, importlib.__file__)
+        and not frame.filename.startswith("<frozen ")
+    ]
+    if isinstance(error, SyntaxError) and error.filename:
+        places.append(f"{error.filename}, line {error.lineno}")
+    text = describe(error)
+    if places:
+        text += f", at {places[-1]}"
+    if len(places) > 1:
+        text += f" (reached from {places[0]})"
+    if not isinstance(error, ImportError):
+        return text
+    if str(error.name).partition(".")[0] == "kafka_utils":
+        return (
+            f"{text}. Of kafka-utils, this tool provides only {SEED}, so replace that import. "
+            "Installing kafka-utils beside it would downgrade libraries that it needs"
+        )
+    if isinstance(error, ModuleNotFoundError):
+        text += (
+            ". Install the library beside this tool: `pipx inject kafka-rolling-restart PACKAGE`, "
+            f"`uv tool install --with PACKAGE .` or `{shlex.quote(sys.executable)} -m pip install "
+            "PACKAGE`"
+        )
+    return text
 
 
 def _tasks_in(module: types.ModuleType, name: str, kinds: Sequence[tuple[type, ...]]) -> list[type]:
@@ -261,7 +292,7 @@ def _create_task(task: type, words: list[str]) -> Any:
         ) from error
     except Exception as error:  # its parser may do anything
         raise UsageError(
-            f"--task {label}: cannot be created: {describe(error)}", code="task-not-usable"
+            f"--task {label}: cannot be created: {_explain(error)}", code="task-not-usable"
         ) from error
 
 

@@ -246,7 +246,7 @@ def _login_options(settings: Settings, module: str, needed: Sequence[str] = ()) 
         or login.name.rpartition(".")[2] != module.rpartition(".")[2]
         or not all(login.options.get(name) for name in needed)
     ):
-        if causes := settings.empty_references(JAAS, CLIENT_ID, CLIENT_SECRET):
+        if causes := settings.suspect_references(JAAS, CLIENT_ID, CLIENT_SECRET):
             raise UsageError("; ".join(causes), code=INVALID)
         values = "".join(f' {name}="{name.upper()}"' for name in needed)
         form = f"`{module} required{values};`"
@@ -268,7 +268,7 @@ def _tls(settings: Settings) -> Tls:
 
     def passphrase() -> Secret:
         if not settings["ssl.key.password"]:
-            causes = settings.empty_references("ssl.key.password") or ["set ssl.key.password"]
+            causes = settings.suspect_references("ssl.key.password") or ["set ssl.key.password"]
             raise UsageError(f"the key is encrypted: {causes[0]}", code="tls-file-unusable")
         return Secret(settings["ssl.key.password"])
 
@@ -306,7 +306,7 @@ def _pem(settings: Settings, store: str, part: str, trusted: Pem | None = None) 
             return load_key_store(where, location, password, settings["ssl.key.password"], trusted)
         return load_trust_store(where, location, password)
     except UsageError as error:
-        causes = settings.empty_references(f"{store}.password", "ssl.key.password")
+        causes = settings.suspect_references(f"{store}.password", "ssl.key.password")
         raise UsageError("; ".join([str(error), *causes]), code=error.code) from error
 
 

@@ -21,6 +21,7 @@ SETTING = re.compile(
 CONTROLS = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 # ${provider:path:key} or ${provider:key}. An unclosed one matches too, to keep the search linear.
 REFERENCE = re.compile(r"\$\{([^}]*)(\}?)")
+QUOTES = ('"', "'")
 INVALID = "command-config-invalid"
 
 
@@ -65,7 +66,7 @@ class Settings:
     def __init__(self, properties: Mapping[str, str]) -> None:
         self._properties = properties
         self._names = set(properties.get("config.providers", "").replace(",", " ").split())
-        self._empty_references: dict[str, str] = {}  # by setting, among those that were resolved
+        self._suspect_references: dict[str, str] = {}  # by setting, among those that were resolved
         # each file is read once: it may be a pipe
         read_properties = cache(_provider_properties)
         read_content = cache(_provider_text)
@@ -85,8 +86,8 @@ class Settings:
         def resolve(reference: re.Match[str]) -> str:
             nonlocal size
             value = self._resolve(setting, reference)
-            if not value.strip():
-                self._empty_references[setting] = first_word(reference[0])
+            if mistake := _probable_mistake(reference, value):
+                self._suspect_references[setting] = f"{first_word(reference[0])} {mistake}"
             size += len(value)
             if size > TEXT_LIMIT:
                 reason = "references expand beyond the 1 MiB limit. Check them"
@@ -95,12 +96,13 @@ class Settings:
 
         return REFERENCE.sub(resolve, self._properties.get(setting, default)).strip()
 
-    def empty_references(self, *settings: str) -> list[str]:
+    def suspect_references(self, *settings: str) -> list[str]:
         """Return a message for each of these settings in which a lookup has resolved a reference
-        to nothing. That may be intended, so it serves only to explain a failure."""
+        to nothing, or to a value with quotes. That may be intended, so it serves only to explain a
+        failure."""
         return [
-            f"{setting}: {reference} is empty. Store the value there"
-            for setting, reference in self._empty_references.items()
+            f"{setting}: {mistake}"
+            for setting, mistake in self._suspect_references.items()
             if setting in settings
         ]
 
@@ -129,6 +131,20 @@ class Settings:
             text = f"{setting}: {reason}. Use one of {known}"
             raise UsageError(text, code="command-config-unsupported")
         return provider
+
+
+def _probable_mistake(reference: re.Match[str], value: str) -> str:
+    """Return what looks wrong with the value of a reference, without showing the value, or ""."""
+    value = value.strip()
+    if not value:
+        return "is empty. Store the value there"
+    before = reference.string[reference.start() - 1] if reference.start() else ""
+    is_quoted = value[0] in QUOTES and value[0] == value[-1]
+    if is_quoted and before in ("", value[0]):
+        return "has quotes around its value, which Kafka reads as part of it. Remove them there"
+    if before in QUOTES and before in ESCAPE.sub("", value):
+        return "has a quote in its value. Put the other kind of quotes around the reference"
+    return ""
 
 
 def _provider_properties(path: Path) -> dict[str, str]:

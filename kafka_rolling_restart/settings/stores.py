@@ -108,7 +108,10 @@ def _chosen_key(data: bytes, password: str, key_password: str, trusted: str) -> 
     with _errors_explained():
         entries = _read(data, password).keys
         if not entries:
-            raise StoreError("it contains no private key")
+            raise StoreError(
+                "it contains no private key, so it may be a trust store. Remove that line, unless "
+                "the server requires a client certificate"
+            )
         entry = entries[0]
         choice = ""
         if len(entries) > 1:

@@ -220,3 +220,27 @@ def test_two_task_modules_with_the_same_name_are_rejected(task_directory: Path) 
         (task_directory / directory / "same_name.py").write_text(textwrap.dedent(KAFKA_UTILS_TASKS))
     with pytest.raises(UsageError, match=r"b/same_name\.py is shadowed by .*/a/same_name\.py"):
         load(["a:same_name", "b:same_name"], arguments=["--to 1", "--to 2"])
+
+
+@pytest.mark.parametrize(
+    ("line", "expected_text"),
+    [
+        ("import nothing_like_it", "pipx inject kafka-rolling-restart"),
+        ("from kafka_utils.util.ssh import ssh", "provides only kafka_utils.kafka_rolling_restart"),
+        ("from kafka_utils import util", "provides only kafka_utils.kafka_rolling_restart"),
+        ("import helper", "helper.py, line 1"),
+        ("def (", "SyntaxError"),
+    ],
+)
+def test_failed_import_names_the_file_and_line(task_directory, line, expected_text):
+    directory = task_directory / "elsewhere"
+    directory.mkdir()
+    (directory / "helper.py").write_text("1 / 0")
+    file = directory / "mytask.py"
+    file.write_text(f"from kafka_utils.kafka_rolling_restart.task import PreStopTask\n{line}")
+
+    with pytest.raises(UsageError) as raised:
+        load([f"{directory}:mytask"], [])
+
+    assert f"{file}, line 2" in str(raised.value)
+    assert expected_text in str(raised.value)

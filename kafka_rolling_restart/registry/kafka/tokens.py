@@ -10,6 +10,7 @@ from urllib.parse import quote_plus, urljoin, urlsplit
 import requests
 from requests.adapters import HTTPAdapter
 from requests.auth import HTTPBasicAuth
+from requests.utils import get_environ_proxies, select_proxy
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError
@@ -69,9 +70,10 @@ class Tokens:
         try:
             self._token, lifetime = self._read() if self._source.file else self._fetch()
         except (TokenError, UsageError, OSError, ValueError) as error:
-            self._problem = (
-                f"failed to get an OAuth token from {self._source}: {self._explain(error)}"
-            )
+            origin = str(self._source)
+            if not self._source.file and (proxy := _proxy_for(self._source.url)):
+                origin += f" through the proxy {proxy} (see http_proxy, https_proxy and no_proxy)"
+            self._problem = f"failed to get an OAuth token from {origin}: {self._explain(error)}"
             self._is_problem_permanent = isinstance(error, TokenError) and error.is_permanent
             self._renew_at = self._clock.now() + PAUSE_S
         else:
@@ -149,6 +151,12 @@ class Tokens:
         if "CERTIFICATE_VERIFY_FAILED" in reason:
             reason += ". Check ssl.truststore.location in sasl.jaas.config"
         return reason
+
+
+def _proxy_for(url: str) -> str:
+    """Return the proxy that the environment sets for a URL, without its credentials, or ""."""
+    proxy = select_proxy(url, get_environ_proxies(url)) or ""
+    return excerpt(proxy.rpartition("@")[2])
 
 
 def _json_object(response: requests.Response) -> dict[str, Any]:

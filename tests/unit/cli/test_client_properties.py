@@ -601,3 +601,34 @@ def test_password_is_decoded_as_latin_1_like_in_java(tmp_path: Path) -> None:
         login = read_client_properties(write_properties(tmp_path, data)).login
         assert login is not None
         assert login.password.reveal() == password
+
+
+@pytest.mark.parametrize(
+    ("value", "option", "cause"),
+    [
+        (f'"{SECRET}"', 'password="{}";', "secrets:password} has quotes around its value"),
+        (f'a"{SECRET}', 'password="{}";', "secrets:password} has a quote in its value"),
+        (f'"{SECRET}"', "password={}", "must have the form"),  # only the semicolon is missing
+    ],
+)
+def test_quotes_from_a_provider_are_blamed_only_if_they_break_jaas(tmp_path, value, option, cause):
+    (tmp_path / "secrets").write_text(f"password={value}")
+    option = option.format(f"${{file:{tmp_path}/secrets:password}}")
+    lines = sasl_properties(f'{SCRAM_MODULE} required username="a" {option}')
+
+    assert cause in str(usage_error_for(tmp_path, *PROVIDERS, *lines))
+
+
+def test_quoted_store_password_from_a_provider_is_named(tmp_path):
+    (tmp_path / "secrets").write_text(f'password="{SECRET}"')
+    store = f"ssl.keystore.location={STORES}/client.p12"
+    password = f"ssl.keystore.password=${{file:{tmp_path}/secrets:password}}"
+
+    error = usage_error_for(tmp_path, *PROVIDERS, "security.protocol=SSL", store, password)
+
+    assert "secrets:password} has quotes around its value" in str(error)
+
+
+def test_trust_store_in_place_of_a_key_store_gets_advice(tmp_path):
+    store = f"ssl.keystore.location={STORES}/trust.jks"
+    assert "Remove that line" in str(usage_error_for(tmp_path, "security.protocol=SSL", store))

@@ -439,3 +439,15 @@ def test_a_malformed_url_is_refused_and_not_shown(client: OAuthClient, url: str)
     with pytest.raises(UsageError, match="must be a single URL") as raised:
         client.configure(url)
     assert SECRET not in str(raised.value)
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+@pytest.mark.parametrize("no_proxy", ["", "127.0.0.1"])
+def test_failure_names_the_proxy_in_use_without_its_password(client, monkeypatch, scheme, no_proxy):
+    monkeypatch.setenv(f"{scheme}_proxy", "http://me:sesame@127.0.0.1:1")
+    monkeypatch.setenv("no_proxy", no_proxy)
+
+    message = client.configure(f"{scheme}://127.0.0.1:2/token").failure_message()
+
+    assert ("through the proxy 127.0.0.1:1 " in message) == (not no_proxy)
+    assert "sesame" not in message
