@@ -101,14 +101,16 @@ def report_how_to_finalise(roll: Roll) -> None:
         return
     preconditions = ""
     if state and state.fenced:
+        fenced = ", ".join(ranges(sorted(state.fenced)))
         preconditions = (
-            f". Before that, upgrade and start broker {', '.join(ranges(sorted(state.fenced)))}"
-            ", which is fenced, or remove it with `kafka-cluster.sh unregister`"
+            f". Before that, upgrade and start each fenced broker ({fenced}), "
+            "or remove it with `kafka-cluster.sh unregister`"
         )
     if state and state.quorum and (unseen := state.quorum.voter_ids - known.keys()):
+        controllers = ", ".join(ranges(sorted(unseen)))
         preconditions += (
-            f". Before that, check that controller {', '.join(ranges(sorted(unseen)))} has also "
-            "been upgraded: this run cannot query it, and an older version would no longer start"
+            f". Before that, check that each controller that this run cannot query ({controllers}) "
+            "has also been upgraded: an older version would no longer start"
         )
     text = (
         "NOTE: all running brokers support a newer metadata.version than the cluster uses. Once "

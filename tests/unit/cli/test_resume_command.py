@@ -234,7 +234,7 @@ def test_finalise_advice_lists_fenced_brokers_to_upgrade_first() -> None:
     world.registry.state = lambda: ClusterState(asked_at=0, answered_at=0, fenced=frozenset({5, 4}))
 
     report_how_to_finalise(world.roll)
-    assert "Before that, upgrade and start broker 4, 5, which is fenced" in world.console.lines[-1]
+    assert "Before that, upgrade and start each fenced broker (4, 5)" in world.console.lines[-1]
 
 
 def test_finalise_advice_is_given_if_the_cluster_state_is_unreadable() -> None:
@@ -258,4 +258,4 @@ def test_finalise_advice_lists_controllers_of_unknown_version() -> None:
     """
     world = make_upgraded_world(upgraded_ids=[1, 2])  # The controllers are nodes 2, 3 and 4.
     assert world.run().exit_code == 0
-    assert "Before that, check that controller 3, 4 has also been upgraded" in world.output
+    assert "controller that this run cannot query (3, 4) has also been upgraded" in world.output
