@@ -221,7 +221,7 @@ def _explain(error: BaseException) -> str:
             f"{text}. Of kafka-utils, this tool provides only {SEED}, so replace that import. "
             "Installing kafka-utils beside it would downgrade libraries that it needs"
         )
-    if isinstance(error, ModuleNotFoundError):
+    if isinstance(error, ModuleNotFoundError) and "." not in str(error.name):  # a whole library
         text += (
             ". Install the library beside this tool: `pipx inject kafka-rolling-restart PACKAGE`, "
             f"`uv tool install --with PACKAGE .` or `{shlex.quote(sys.executable)} -m pip install "

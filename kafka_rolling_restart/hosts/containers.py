@@ -179,7 +179,10 @@ class NodeContainer:
         calls = [*self._stop_calls, *self._start_calls]
         named = next((call.engine for call in calls if call.engine in ENGINES), "")
         output = self._queries.send(INSPECT_TIMEOUT_S, "container", self._engine or named, pid)
-        reported = dict(parse(output)).get("engine", "")
+        values = dict(parse(output))
+        if "timed_out" in values:
+            self._failure = "the container engine did not respond in time"
+        reported = values.get("engine", "")
         # It may be run as root, so the host may only choose one of the known names.
         self._engine = self._engine or (reported if reported in ENGINES else "")
         if self._engine:
@@ -219,14 +222,19 @@ class NodeContainer:
 
     def abandoned_volumes(self) -> tuple[str, ...]:
         """Return the anonymous volumes with log directories, as NAME:DESTINATION, unless the
-        commands delete them. They outlive the container, but a new one does not get them."""
+        commands keep the container or delete them. A new container does not get them."""
         container = self._container
         if container is None or container.is_temporary:
             return ()
         for call in (*self._stop_calls, *self._start_calls):
             if _deletes_volumes(call) or (call.verb == "rm" and call.has_flag("v", "--volumes?")):
                 return ()
-        mounts = dict.fromkeys(filter(None, map(container.mount_of, container.data_dirs)))
+        at_risk = [
+            directory
+            for directory in container.data_dirs
+            if loss_reason(container, directory, self._stop_calls, self._start_calls)
+        ]
+        mounts = dict.fromkeys(filter(None, map(container.mount_of, at_risk)))
         return tuple(f"{mount.name}:{mount.destination}" for mount in mounts if mount.is_anonymous)
 
     def skipped_checks(self) -> Iterator[Unchecked]:

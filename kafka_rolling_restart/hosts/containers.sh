@@ -156,9 +156,10 @@ container() {
         :*) return ;;
     esac
     say engine "$engine"
-    ids=$(run_engine 5 ps -q --no-trunc)
+    ids=$(run_engine 5 ps -q --no-trunc) || say_if_timed_out $?
     # shellcheck disable=SC2086 # the IDs
-    descriptions=$([ -z "$ids" ] || run_engine 5 container inspect --format "$DESCRIPTION" $ids)
+    descriptions=$([ -z "$ids" ] || run_engine 5 container inspect --format "$DESCRIPTION" $ids) ||
+        say_if_timed_out $?
     # the container's first process is the node's, or one of its ancestors
     first_pid=$pid
     until description=$(printf '%s\n' "$descriptions" | grep "^$first_pid "); do
@@ -171,7 +172,7 @@ container() {
     say_settings "/proc/$pid" > /dev/null
     say file "$file"
     container=$(printf '%s\n' "$description" | cut -d '"' -f 4)
-    [ -n "$text" ] || text=$(run_inside 5 head -c "$MAX_READ" "$file")
+    [ -n "$text" ] || text=$(run_inside 5 head -c "$MAX_READ" "$file") || say_if_timed_out $?
     [ -z "$text" ] || say_set_lines
 } 2> /dev/null
 

@@ -107,8 +107,14 @@ END
 say_if_inaccessible() {
     place=$1
     shift
-    as_owner 2 "$place" ls -dL -- "$@" > /dev/null
-    case $? in 1 | 2) say inaccessible yes ;; esac
+    case $(as_owner 2 "$place" ls -dL -- "$@" 2>&1 > /dev/null) in
+        *"No such file"* | *"Permission denied"* | *"can't cd"*) say inaccessible yes ;;
+    esac
+}
+
+# say_if_timed_out STATUS: did `timeout` end the command that has this exit code?
+say_if_timed_out() {
+    case $1 in 124 | 137) say timed_out yes ;; esac
 }
 
 # Print what ages are measured from: the clock, and when `cat` started. Not /proc/uptime: in a container
@@ -282,6 +288,7 @@ say_settings() {
             ;;
     esac
     [ "$file_status" = 0 ] || say unread_file
+    say_if_timed_out "$file_status"
     say_set_lines
 }
 

@@ -224,11 +224,12 @@ class HostPreflight:
             )
             if self._owner_queries.uses_sudo and not was_file_read(pairs):  # it may be private
                 pairs = parse(self._owner_queries.send(QUERY_TIMEOUT_S, "settings", pid))
+            is_incomplete = not pairs or "timed_out" in dict(pairs)
             profile = replace(
                 profile,
                 data_dirs=data_dirs(pairs),
                 unknown_dirs_reason=self._unknown_dirs_reason(pairs),
-                has_settings_query_failed=not pairs or self._owner_queries.has_sudo_failed,
+                has_settings_query_failed=is_incomplete or self._owner_queries.has_sudo_failed,
             )
             settings = node_settings(pairs)
             log_dirs = self._node.container.host_paths(settings.log_dirs)

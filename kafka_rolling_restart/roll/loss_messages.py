@@ -167,10 +167,11 @@ def _restore_data(node: Broker, loss: DataLoss) -> list[str]:
     if loss.was_erasable:
         return [
             f"The restart has probably DELETED the old log directory of {node}, as the plan "
-            f"warned. It contained {loss.emptied_partition}",
+            f"warned. It contained {loss.emptied_partition}. Make sure that it is gone before you "
+            "delete or prune anything",
             f"Move the log directory of {node} to a persistent disk, or for a container to a named "
             "volume or a host directory. If you have a backup of the old one, restore it there "
-            "instead. Without a backup, the missing records cannot be recovered",
+            "instead. Nothing else recovers deleted records",
         ]
     return _restore_directory(node, loss)
 
@@ -193,8 +194,8 @@ def _restore_directory(node: Broker, loss: DataLoss) -> list[str]:
     steps = [
         f"Find the old log directory of {node}: inside the previous release, or on a disk or "
         "volume that is not mounted or attached. If it was under /tmp, on tmpfs, on a deleted "
-        "volume or among a removed container's own files, you may need a backup. "
-        f"It contains {loss.emptied_partition}"
+        "volume or among a removed container's own files, you may need a backup, and the broker "
+        f"needs persistent storage instead. It contains {loss.emptied_partition}"
     ]
     if len(loss.log_dirs) == 1:
         directory = loss.log_dirs[0]

@@ -50,7 +50,7 @@ dpkg: --force-confold
 ssh-add: --apple-load-keychain
 the task upgrade.py: --to
 a task: --token
-pipx and uv: --force
+pipx and uv: --force --with
 """
 OTHER_TOOLS_OPTIONS = set(OPTION.findall(OPTIONS_BY_OTHER_TOOL))
 

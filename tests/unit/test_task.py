@@ -244,3 +244,8 @@ def test_failed_import_names_the_file_and_line(task_directory, line, expected_te
 
     assert f"{file}, line 2" in str(raised.value)
     assert expected_text in str(raised.value)
+
+
+def test_missing_part_of_an_installed_library_gets_no_advice_to_install_it(task_directory):
+    with pytest.raises(UsageError, match="mytask.py, line 1$"):
+        load_task_source(task_directory, "import json.nothing_like_it")

@@ -724,3 +724,32 @@ def test_failed_inspection_is_reported_as_a_failure():
 
     failure = Unchecked("the container's volumes", "timed out", is_failure=True)
     assert failure in host_of(shell).preflight(None).unchecked
+
+
+def test_container_that_is_kept_leaves_no_volume_behind():
+    mount = {"Type": "volume", "Name": "a" * 64, "Source": "/volumes/x", "Destination": "/tmp"}
+    host = quadlet_host(commands=("ExecStop podman stop", "ExecStart podman start"), mounts=[mount])
+    host.preflight(jvm=None)
+
+    assert host.abandoned_volumes() == ()
+
+
+@pytest.mark.parametrize(
+    ("exit_code", "is_failure"), [(124, True), (1, False)], ids=["slow", "denied"]
+)
+def test_slow_engine_is_a_failure_but_a_denied_one_is_not(tmp_path, exit_code, is_failure):
+    """124 is the exit code of `timeout`."""
+    engine = tmp_path / "engine"
+    engine.write_text(f"#!/bin/sh\nexit {exit_code}")
+    engine.chmod(0o755)
+    script = query_script("container", engine, os.getpid())
+    response = run_in_shell("sh", "sh -s container", f"sudo() {{ false; }}\n{script}")
+    shell = quadlet_shell()
+    shell.responses[query_script("container", "podman", PID)] = (
+        0,
+        response.replace(str(engine), "podman"),
+    )
+
+    checks = {check.subject: check for check in host_of(shell).preflight(None).unchecked}
+
+    assert checks["the container's volumes"].is_failure == is_failure

@@ -325,3 +325,24 @@ def test_directory_that_does_not_exist_is_not_a_failed_query(broker):
 @pytest.mark.parametrize("path", ["/data /1", "./data"])
 def test_file_system_type_and_path_may_both_have_spaces(kind, path):
     assert file_system_types(f"type {kind} {path}\nend") == {path: kind}
+
+
+@pytest.mark.parametrize(
+    ("programs", "path", "exit_code", "reason"),
+    [(["stat", "ls"], "second", 1, UNMEASURED_DIRS), (["head"], ".properties", 137, UNREAD_FILE)],
+    ids=["failed disk", "read times out"],
+)
+def test_error_on_the_host_is_a_failure(
+    broker, tmp_path, monkeypatch, programs, path, exit_code, reason
+):
+    for program in programs:
+        (tmp_path / program).write_text(
+            f'#!/bin/sh\ncase "$*" in *{path}*) exit {exit_code} ;; esac\n'
+            f'exec {shutil.which(program)} "$@"'
+        )
+        (tmp_path / program).chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+
+    checks = preflight_for_reboot(broker).unchecked
+
+    assert [check.reason for check in checks if check.is_failure] == [reason]
