@@ -70,7 +70,7 @@ def why_unreliable(
 
 def why_not_running(broker_id: int, reading: MetricsReading) -> Iterator[Reason]:
     """Yield the reasons of `why_unreliable`, unless the reading is only late or malformed."""
-    if reading.is_refused or (reading.metrics is not None and not reading.is_running):
+    if reading.is_refused or reading.metrics is not None:
         yield from why_unreliable(broker_id, NodeObservation(reading=reading), allow_cached=True)
 
 

@@ -5,6 +5,7 @@ import pytest
 from kafka_rolling_restart.model.cluster_state import Placement, Replicas, Topic
 from kafka_rolling_restart.rules.availability import (
     blocking_partitions,
+    limits,
     never_tolerates,
     other_in_sync_brokers,
     without,
@@ -204,3 +205,15 @@ def test_stop_relies_on_the_brokers_with_the_other_in_sync_replicas() -> None:
         2,
         4,
     }
+
+
+def test_replica_that_is_about_to_be_removed_may_be_stopped_with_another():
+    replicas = Replicas(FOUR_BROKERS, in_sync=FOUR_BROKERS, removing=(4,))
+
+    assert not blocking_partitions([3, 4], placement_of(replicas))
+    assert blocking_partitions([2, 3], placement_of(replicas))
+
+
+@pytest.mark.parametrize(("brokers", "expected"), [((1,), {}), ((1, 2), {(1, 2): 1})])
+def test_partition_limits_a_batch_only_if_some_of_its_brokers_must_stay(brokers, expected):
+    assert limits(placement_of(Replicas(brokers, in_sync=brokers), min_in_sync=1)) == expected

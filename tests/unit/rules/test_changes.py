@@ -5,7 +5,13 @@ import subprocess
 
 import pytest
 
-from kafka_rolling_restart.model.changes import Change, DynamicSetting, RunningSettings, Status
+from kafka_rolling_restart.model.changes import (
+    Change,
+    DynamicSetting,
+    LostLine,
+    RunningSettings,
+    Status,
+)
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 from kafka_rolling_restart.rules.changes import (
     HIDDEN,
@@ -15,7 +21,9 @@ from kafka_rolling_restart.rules.changes import (
     with_outcome,
 )
 from kafka_rolling_restart.rules.hazards import (
+    DELETES,
     HAZARDS,
+    describe_harm,
     find_lost_lines,
     is_still_lost,
     topics_at_risk,
@@ -655,3 +663,66 @@ def test_lost_line_names_the_default_that_would_apply():
     (lost,) = lost_lines(running_settings({RETENTION_HOURS: "720"}), next_settings({}))
 
     assert lost.harm.startswith(f"the default {RETENTION_HOURS}=168")
+
+
+@pytest.mark.parametrize(
+    ("name", "old", "new", "harm"),
+    [
+        (RETENTION_MS, "1000", "0", DELETES),
+        (MIN_ISR, "2", "2", ""),
+        (CLEANUP_POLICY, None, "delete", ""),  # the old value is hidden
+        (CLEANUP_POLICY, "compact,delete", "delete", ""),
+        (CLEANUP_POLICY, "compact", "compact", ""),
+        ("authorizer.class.name", "", "", ""),
+        (CLIENT_AUTH, "requested", "none", ""),
+        (TIERED_STORAGE, "false", "false", ""),
+        (TIERED_STORAGE, "true", "TRUE", ""),
+    ],
+)
+def test_harm_is_reported_only_if_something_is_lost(name, old, new, harm):
+    assert describe_harm(name, running_settings({name: old}), next_settings({name: new})) == harm
+
+
+@pytest.mark.parametrize(("old_roles", "new_roles"), [("", "broker"), ("broker", "")])
+def test_metadata_log_may_move_in_a_migration_to_or_from_kraft(old_roles, new_roles):
+    running = running_settings({"process.roles": old_roles, METADATA_DIR: "/meta"})
+    assert lost_lines(running, next_settings({"process.roles": new_roles})) == []
+
+
+def test_shorter_default_of_a_new_kafka_is_not_a_lost_line():
+    running = RunningSettings({}, {**DEFAULTS, RETENTION_HOURS: "720"})
+    assert lost_lines(running, next_settings({})) == []
+
+
+@pytest.mark.parametrize(
+    ("line", "intended", "fallback"),
+    [
+        ({RETENTION_HOURS: "720"}, "log.retention.ms=604800000", "the default log.retention.hours"),
+        ({METADATA_DIR: "/meta"}, "metadata.log.dir=/a", "the first log directory"),
+    ],
+)
+def test_line_that_is_offered_has_the_same_effect_as_the_loss(line, intended, fallback):
+    (lost,) = lost_lines(running_settings(KRAFT_FILE | line), next_settings(KRAFT_FILE))
+
+    assert lost.intended == intended
+    assert lost.harm.startswith(fallback)
+
+
+@pytest.mark.parametrize(
+    ("value", "is_lost"),
+    [("/tmp/kraft-broker-logs", False), ("/tmp/kraft-combined-logs", True), (None, False)],
+    ids=["restored", "another sample", "hidden"],
+)
+def test_log_directory_of_a_sample_file_is_a_repair_only_if_it_was_the_lost_one(value, is_lost):
+    lost = LostLine("log.dirs=/tmp/kraft-broker-logs", "", intended="log.dirs=/tmp/kafka-logs")
+    assert is_still_lost(lost, running_settings({"log.dirs": value})) == is_lost
+
+
+@pytest.mark.parametrize(("dynamic_policy", "at_risk"), [(None, []), ("delete", ["orders"])])
+def test_compaction_in_the_file_protects_topics_unless_it_is_overridden(dynamic_policy, at_risk):
+    override = DynamicSetting(CLEANUP_POLICY, dynamic_policy, is_cluster_wide=True)
+    running = RunningSettings({}, DEFAULTS, {CLEANUP_POLICY: override} if dynamic_policy else {})
+    lost = LostLine("log.retention.hours=720", "", "", topic_setting="retention.ms")
+    upcoming = next_settings({CLEANUP_POLICY: "compact"})
+
+    assert topics_at_risk(lost, {"orders": {}}, running, upcoming) == at_risk

@@ -15,6 +15,7 @@ from kafka_rolling_restart.errors import ExitStatus
 from kafka_rolling_restart.model.broker import RUNNING, Metrics, MetricsReading, Refusal
 from kafka_rolling_restart.model.membership import ListenerStatus, Membership, Presence
 from kafka_rolling_restart.model.observation import NodeObservation
+from kafka_rolling_restart.model.verdict import Reason
 from kafka_rolling_restart.roll.gate import clearance, run_checks
 from kafka_rolling_restart.roll.gate.run_checks import GATE_CHECKS
 from kafka_rolling_restart.rules.gate import (
@@ -469,3 +470,29 @@ def test_time_in_suspend_is_treated_as_time_without_the_lock():
 
     assert world.run().exit_code == ExitStatus.ENDED_EARLY
     assert "[lock-lost]" in world.output
+
+
+def gate_with_result_of_age(age_s, last_result, plus_streak=False):
+    """The first check may be 60 s old, and a streak takes 110 s."""
+    first = GateCheck(lambda _round: CheckResult(), "", max_age_s=60, plus_streak=plus_streak)
+    last = replace(first)
+    results = {first: CheckResult(), last: replace(last_result, ended_at=age_s)}
+    return Gate([first, last], streak_s=110, results=results)
+
+
+@pytest.mark.parametrize(
+    ("age_s", "plus_streak", "is_stale"), [(61, False, True), (169, True, False), (171, True, True)]
+)
+def test_only_some_results_outlast_a_streak_of_health_checks(age_s, plus_streak, is_stale):
+    assert gate_with_result_of_age(age_s, CheckResult(), plus_streak).is_stale == is_stale
+
+
+@pytest.mark.parametrize(
+    ("result", "slow_rounds"),
+    [(CheckResult(), 1), (CheckResult(outdates=True), 0), (CheckResult((Reason("x", "x"),)), 0)],
+    ids=["only slow", "outdated", "held back"],
+)
+def test_round_that_failed_anyway_does_not_count_towards_accepting_stale_results(
+    result, slow_rounds
+):
+    assert next_round(gate_with_result_of_age(61, result)).slow_rounds == slow_rounds

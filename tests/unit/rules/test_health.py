@@ -20,6 +20,7 @@ from kafka_rolling_restart.model.broker import (
 )
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Quorum, QuorumReplica
 from kafka_rolling_restart.model.membership import Membership, Presence
+from kafka_rolling_restart.model.observation import NodeObservation
 from kafka_rolling_restart.model.verdict import Health, Reason, Snapshot, Verdict
 from kafka_rolling_restart.roll.wait import what_to_do
 from kafka_rolling_restart.rules.health import (
@@ -741,3 +742,22 @@ def test_health_timeout_gives_advice_that_fits_the_checks() -> None:
         ([healthy_check, (lagging, None)], "Fix this"),  # only half were healthy
     ):
         assert expected_advice in what_to_do(checks, count=12)
+
+
+@pytest.mark.parametrize(("offline", "codes"), [(0, []), (1, ["offline-partitions"])])
+def test_isr_grace_covers_under_replicated_but_not_offline_partitions(offline, codes):
+    metrics = replace(CONTROLLER_METRICS, under_replicated=1, offline_partitions=offline)
+    observations = {1: NodeObservation(PRESENT, reading(metrics))}
+
+    verdict = judge({1: BROKERS[1]}, {1: PRESENT}, observations, is_count_in_grace=True)
+
+    assert [reason.code for reason in verdict.reasons] == codes
+
+
+def test_broker_that_drops_out_too_often_for_the_grace_is_named():
+    partition = Partition("t", 0, replicas=(1, 2), isr=(1,), leader=1)
+    state = ClusterState(0, 0, sources=(1,), under_replicated=(partition,), unstable=frozenset({2}))
+
+    (reason,) = judge_cluster(BROKERS, dict.fromkeys(BROKERS, PRESENT), state)
+
+    assert "repeated drops from the ISR, as on broker 2" in reason.text

@@ -213,3 +213,12 @@ def test_broker_listed_twice_by_the_quorum_is_judged_by_its_newer_entry() -> Non
 
     assert quorum.replica(7) == observers[1]
     assert reasons(quorum, expected={7: Broker(7, "n7")}) == []
+
+
+@pytest.mark.parametrize(
+    ("lags_s", "is_allowed"),
+    [([0], True), ([0, 0], True), ([0, 9], False), ([0, 0, 9], False), ([0, 0, 0, 0, 9], True)],
+)
+def test_allow_downtime_lowers_the_majority_only_for_one_or_two_voters(lags_s, is_allowed):
+    reason = reason_not_to_stop(controller(1), make_quorum(lags_s), allows_downtime=True)
+    assert (not reason) == is_allowed
