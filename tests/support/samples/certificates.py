@@ -69,7 +69,7 @@ class CertificateAuthority:
             _name(name), self._name, key.public_key(), now - 3 * DAY, now + days * DAY
         )
         if addresses:
-            names = [x509.IPAddress(ip_address(address)) for address in addresses]
+            names = [_alternative_name(address) for address in addresses]
             builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
         if usage is not None:
             builder = builder.add_extension(x509.ExtendedKeyUsage([usage]), critical=False)
@@ -83,6 +83,13 @@ class CertificateAuthority:
         )
         file.chmod(0o600)
         return file
+
+
+def _alternative_name(address: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ip_address(address))
+    except ValueError:
+        return x509.DNSName(address)
 
 
 def _name(name: str) -> x509.Name:

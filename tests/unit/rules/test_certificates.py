@@ -202,14 +202,16 @@ def test_a_certificate_that_cannot_be_parsed_is_unchecked() -> None:
         ("*.example", (), "kafka1.example", True),
         ("*.example", (), "kafka1.eu.example", False),
         ("kafka1", ("127.0.0.1",), "127.0.0.1", True),
+        ("kafka", ("kafka1.example", "kafka2.example"), "kafka2.example", True),
+        ("kafka2.example", ("kafka1.example",), "kafka2.example", False),
         ("127.0.0.1", (), "127.0.0.1", False),
     ],
 )
 def test_certificate_that_does_not_cover_the_advertised_host_is_a_warning(
     ca: CertificateAuthority, name: str, addresses: tuple[str, ...], host: str, is_covered: bool
 ) -> None:
-    """`name` is the certificate's host name. An IP address is covered only if it is in
-    `addresses`."""
+    """`name` is the certificate's common name, and `addresses` are its alternative names. An IP
+    address is covered only by those."""
     tls = node_with_certificate(
         issue_chain(ca, days=100, name=name, addresses=addresses), advertised_host=host
     )
