@@ -241,6 +241,8 @@ class NodeContainer:
         """Yield what `inspect` could not find out about a node that runs in a container."""
         if self._failure:
             yield Unchecked("the container's volumes", self._failure, is_failure=True)
+            if self._container is None:
+                yield Unchecked("the container's stop timeout", self._failure, is_failure=True)
         elif self.exists and self._container is None:
             yield Unchecked("the container's volumes", self._why_not_shown())
             yield Unchecked("the container's stop timeout", self._why_not_shown())

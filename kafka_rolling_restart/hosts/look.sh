@@ -102,14 +102,13 @@ END
     timeout -s KILL "$limit" sh -c 'cd "$0" && exec "$@"' "$place" "$@"
 }
 
-# say_if_inaccessible PLACE DIRECTORY...: is one of them missing, or closed to us? Otherwise, a query of its
-# file system has failed or timed out.
+# say_if_inaccessible PLACE DIRECTORY...: are missing or closed directories the only errors? Otherwise, a
+# query of a file system has failed or timed out.
 say_if_inaccessible() {
     place=$1
     shift
-    case $(as_owner 2 "$place" ls -dL -- "$@" 2>&1 > /dev/null) in
-        *"No such file"* | *"Permission denied"* | *"can't cd"*) say inaccessible yes ;;
-    esac
+    errors=$(as_owner 2 "$place" ls -dL -- "$@" 2>&1 > /dev/null)
+    say "$errors" | grep -Eqv "No such file|Permission denied|can't cd" || say inaccessible yes
 }
 
 # say_if_timed_out STATUS: did `timeout` end the command that has this exit code?

@@ -167,8 +167,8 @@ def _restore_data(node: Broker, loss: DataLoss) -> list[str]:
     if loss.was_erasable:
         return [
             f"The restart has probably DELETED the old log directory of {node}, as the plan "
-            f"warned. It contained {loss.emptied_partition}. Make sure that it is gone before you "
-            "delete or prune anything",
+            f"warned. It contained {loss.emptied_partition}. Check whether that directory "
+            "is left anywhere before you delete or prune anything",
             f"Move the log directory of {node} to a persistent disk, or for a container to a named "
             "volume or a host directory. If you have a backup of the old one, restore it there "
             "instead. Nothing else recovers deleted records",

@@ -75,8 +75,7 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
         reason = values.get("unchecked", INCONCLUSIVE)
         if "lacks_access" in values and "unchecked" in values:
             return Configuration(denied=(SETTINGS, LOG_DIRS), tls=NodeTls(unchecked=reason))
-        is_standing_limit = "unchecked" in values or "lacks_access" in values
-        return unchecked_because(reason, is_failure=not is_standing_limit)
+        return unchecked_because(reason, is_failure="unchecked" not in values)
     settings = _parse_settings(pairs, started_ms, path, is_path_certain="uncertain" not in values)
     listeners = parse_listeners(pairs, settings or NextSettings(), started_ms)
     unchecked = _values(pairs, "unchecked")

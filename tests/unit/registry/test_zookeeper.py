@@ -584,12 +584,13 @@ def test_concurrent_requests_after_a_session_loss_share_one_new_session() -> Non
 
 
 class HurriedClock(Clock):
-    """Once it is started, it runs ten times as fast."""
+    """Once it is started, it runs ``speed`` times as fast."""
 
     started_at = None
+    speed = 10
 
     def now(self):
-        return 10 * (time.monotonic() - self.started_at) if self.started_at else 0.0
+        return self.speed * (time.monotonic() - self.started_at) if self.started_at else 0.0
 
 
 @contextmanager
@@ -633,8 +634,10 @@ def test_silent_server_is_left_despite_frequent_requests():
 def test_slow_server_is_kept_even_if_every_request_times_out():
     with connected_through_relays(2) as (connection, relays):
         relays[0].delay_s = 0.06
+        connection.clock.speed = 3  # so that a stall of this machine is not taken for silence
 
-        sync_until_answered(connection, limit_s=10)
+        while connection.clock.now() < 8:
+            sync_until_answered(connection, limit_s=8)
         assert [relay.connection_count for relay in relays] == [1, 0]
 
 

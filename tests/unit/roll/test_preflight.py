@@ -293,7 +293,7 @@ def test_slow_host_is_reported_every_30_s_instead_of_every_5_s():
     [
         ("_disk_space", [], True),
         ("_disk_space", ["inaccessible yes"], False),
-        ("_configuration", [], True),
+        ("_configuration", ["lacks_access yes"], True),
         ("_configuration", ["unchecked its executable is not Java"], False),
         (
             "_configuration",
