@@ -116,8 +116,8 @@ def _why_quorum_needs_batch(probe: Probe, before: Quorum) -> str:
         now = probe.watch.registry.quorum(max(probe.timeout_s, MIN_QUORUM_TIMEOUT_S))
     except RegistryUnavailable as error:
         return str(error)
-    if now is None:
-        return ""
+    if now is None:  # during a migration, the last broker in KRaft mode has just left that mode
+        return "no broker reports the quorum any more"
     allows_downtime = probe.watch.availability.allows_downtime
     return reason_not_to_stop(voters[0], confirmed(now, before), allows_downtime)
 

@@ -168,3 +168,10 @@ def test_request_for_the_quorum_gets_time_even_past_the_deadline():
 
     assert not check_quorum(probe).reasons
     assert timeouts_s == [1.5]
+
+
+def test_voter_is_not_cleared_if_the_quorum_has_just_become_unknown():
+    probe = Cluster().probe()  # its registry reports no quorum
+    probe.quorum.set(quorum_of(0, 0, 0))
+
+    assert [reason.is_transient for reason in check_quorum(probe).reasons] == [True]
