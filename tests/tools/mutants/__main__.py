@@ -32,7 +32,9 @@ from tests.tools.mutants.trials import Trials
 # One JSON line per tested mutant: its name, and the test that killed it or null.
 RESULTS_FILE = ROOT / ".mutants"
 SAMPLE_LIMIT_S = 120  # a survivor in the main loop would otherwise run nearly every test
-MEASURED_SURVIVORS = 0.2  # the share in contributing.rst
+# The measurement in contributing.rst. Replace it only with a sample that no test was written for.
+MEASURED_SURVIVORS = 28
+MEASURED_MUTANTS = 200
 
 
 class Mutants:
@@ -120,7 +122,11 @@ def choose_mutations(options: argparse.Namespace) -> list[Mutation]:
 
 
 def max_survivors(count: int) -> int:
-    return count
+    """Return the limit for a sample: the measured share, plus two standard errors of the difference
+    between the two samples."""
+    share = MEASURED_SURVIVORS / MEASURED_MUTANTS
+    variance = share * (1 - share) * count * (1 + count / MEASURED_MUTANTS)
+    return math.floor(share * count + 2 * math.sqrt(variance))
 
 
 def main() -> int:
