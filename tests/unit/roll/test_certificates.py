@@ -95,3 +95,17 @@ def test_node_whose_certificates_cannot_be_read_gets_a_warning(tmp_path, has_tas
 
     warnings = [line for line in world.console.errors if "[configuration-unchecked]" in line]
     assert len(warnings) == (0 if is_readable else 4)
+
+
+def test_certificate_that_has_become_invalid_since_the_preflight_prevents_the_stop(tmp_path):
+    authority = CertificateAuthority(tmp_path)
+    valid = chain_of(authority.issue("valid"))
+    expired = chain_of(authority.issue("expired", days=-1))
+    tls_before = replace(node_tls_with(valid, time.time()), may_change=False)
+    listener = TlsListener("A", Store("the key store", certificates=expired), served=valid)
+    world = TlsWorld(tls_before, replace(tls_before, listeners=(listener,)))
+
+    world.run()
+
+    assert world.ending.code == "certificate-not-valid"
+    assert world.stopped_ids == []
