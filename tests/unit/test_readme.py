@@ -34,7 +34,7 @@ kafka-cluster.sh: --include-fenced-brokers --id
 kafka-consumer-groups.sh: --state
 kafka-server-stop.sh: --node-id
 tests.tools.exhaustive: --replay
-tests.tools.mutants: --count --new --tests
+tests.tools.mutants: --count --new --tests --critical --seed
 tests.bench.busy: --brokers --seeds --only --processes
 pip: --wheel-dir --no-index --find-links
 pipx: --python
