@@ -150,6 +150,8 @@ def _run(setup: Setup, report: Report, signals: Signals) -> Outcome:
         if settings.over_ssh:
             setup.tunnels.log_in(registry.servers)
         registry.connect()
+        for warning in registry.address_warnings():  # the next request may fail because of it
+            report.warn(warning.text, code=warning.code, is_urgent=warning.is_urgent)
         controller = registry.controller()
         with naming_other_run(registry), report.planning():
             roll = make_roll(setup, controller, report, signals, Clock())

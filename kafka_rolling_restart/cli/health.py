@@ -23,6 +23,7 @@ from kafka_rolling_restart.errors import ExitStatus
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.inspection import Inspection
+from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output import health
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.writer import STDERR, STDOUT
@@ -76,7 +77,8 @@ def inspect_cluster(setup: Setup, report: Report, clock: Clock) -> Inspection:
         timeout = min(access.timeout, LISTENER_TIMEOUT_S)
         setup = replace(setup, metrics=replace(access, timeout=timeout))
     make_watch = partial(_make_watch, setup, clock)
-    checker = Checker(registry, make_watch, setup.cluster.broker_list, settings.listener)
+    warn = partial(_warn, report)
+    checker = Checker(registry, make_watch, setup.cluster.broker_list, settings.listener, warn)
     ids = settings.broker_ids
     if settings.wait_healthy:
         isr_grace = setup.availability.isr_grace
@@ -85,7 +87,11 @@ def inspect_cluster(setup: Setup, report: Report, clock: Clock) -> Inspection:
         inspection = inspect(checker, checker.check(), ids, clock)
     if setup.cluster.zookeeper:  # with KRaft, the registry's warnings are about a plan
         inspection = replace(inspection, warnings=(*registry.warnings(), *inspection.warnings))
-    return inspection
+    return replace(inspection, address_warnings=tuple(checker.address_warnings))
+
+
+def _warn(report: Report, warning: Problem) -> None:
+    report.warn(warning.text, code=warning.code, is_urgent=warning.is_urgent)
 
 
 def _make_watch(setup: Setup, clock: Clock, nodes: Mapping[int, Broker]) -> ClusterWatch:

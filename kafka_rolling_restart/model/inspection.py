@@ -31,3 +31,4 @@ class Inspection:
     is_stop_harmless: bool = False
     harmed_topics: tuple[Problem, ...] = ()  # topics that can never spare one of these brokers
     warnings: tuple[Problem, ...] = ()
+    address_warnings: tuple[Problem, ...] = ()  # already shown during the checks

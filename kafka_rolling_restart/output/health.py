@@ -100,7 +100,7 @@ def document(cluster: str, inspection: Inspection, outcome: Outcome) -> dict[str
         "code": outcome.code,
         "healthy": inspection.verdict.health is Health.HEALTHY,
         "reasons": _messages(inspection.verdict.reasons),
-        "warnings": _messages(warnings_of(inspection)),
+        "warnings": _messages([*inspection.address_warnings, *warnings_of(inspection)]),
         "nodes": [
             {"id": node.id, "host": node.host, "role": node.role} for node in inspection.nodes
         ],

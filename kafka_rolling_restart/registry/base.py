@@ -96,6 +96,10 @@ class Registry(Protocol):
     def warnings(self) -> list[Problem]:
         """Return what an operator must know about nodes that are not in the cluster."""
 
+    def address_warnings(self) -> list[Problem]:
+        """Return a warning for each address that several members advertised in the last response.
+        Sends no request, and never raises."""
+
     def explain_no_members(self) -> str:
         """Return what may be wrong if the cluster has no member, and what to do."""
 

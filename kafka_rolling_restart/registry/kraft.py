@@ -41,6 +41,7 @@ from kafka_rolling_restart.registry.kafka.client import (
 from kafka_rolling_restart.registry.kafka.offsets import BrokerOffsets
 from kafka_rolling_restart.registry.kafka.session import INTERNAL_TOPIC
 from kafka_rolling_restart.registry.migration import MEMBER, NO_MEMBER, Modes
+from kafka_rolling_restart.registry.shared_addresses import find_shared_addresses
 from kafka_rolling_restart.text import shorten
 
 LOG = logging.getLogger(__name__)
@@ -87,6 +88,7 @@ class Kraft(Brokers):
         self._modes = Modes()
         self._voters: dict[int, Address] = {}  # of the controllers, as the quorum reports them
         self._controllers: frozenset[int] = frozenset()  # the voters that are not brokers
+        self._last_nodes: Nodes | None = None
 
     def connect(self) -> None:
         """Find a server that answers. Raises `RegistryUnavailable` if none does, and `Refused` for
@@ -210,6 +212,9 @@ class Kraft(Brokers):
                 code="node-observes",
             ),
         ]
+
+    def address_warnings(self) -> list[Problem]:
+        return find_shared_addresses(self._last_nodes) if self._last_nodes else []
 
     def explain_no_members(self) -> str:
         return (
@@ -474,6 +479,7 @@ class Kraft(Brokers):
                     "a broker reports that it belongs to a different cluster: "
                     f"{shorten(nodes.cluster_id, 80)}, not {shorten(self._cluster_id, 80)}"
                 )
+            self._last_nodes = nodes
             located = [broker for broker in nodes.brokers.values() if broker.host]
             addresses = {broker.id: (broker.host, broker.port) for broker in located}
             self.addresses = dict(sorted({**self.addresses, **addresses}.items()))

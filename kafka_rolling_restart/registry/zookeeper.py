@@ -214,6 +214,9 @@ class ZooKeeper:
     def warnings(self) -> list[Problem]:
         return self._warnings
 
+    def address_warnings(self) -> list[Problem]:
+        return []  # a broker does not start if another one has registered one of its addresses
+
     def explain_no_members(self) -> str:
         return (
             f"no broker is registered in /brokers/ids at {self.hosts}. Check that the address ends "

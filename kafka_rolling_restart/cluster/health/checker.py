@@ -8,7 +8,7 @@ from kafka_rolling_restart.cluster.grace import keeps_min_isr
 from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker, counted
-from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
+from kafka_rolling_restart.model.verdict import Health, Problem, Reason, Verdict
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.rules.health import find_absent, loading_coordinators
 from kafka_rolling_restart.rules.out_of_sync import by_topic, missing
@@ -21,6 +21,9 @@ class Checker:
     make_watch: Callable[[Mapping[int, Broker]], ClusterWatch]
     broker_list: tuple[str, ...] = ()
     listener: str | None = None
+    # shows each of the `address_warnings` as soon as it is found, because a wait may take minutes
+    show_warning: Callable[[Problem], None] = lambda _warning: None
+    address_warnings: list[Problem] = field(default_factory=list, init=False)
     # covers every node that has been a member so far
     watch: ClusterWatch | None = field(default=None, init=False)
     # the other brokers that the cluster knew of at the last check
@@ -38,7 +41,14 @@ class Checker:
             text = f"{sentence(str(error))} {error.advice}".rstrip(". ")
             verdict = Verdict(Health.UNHEALTHY, (Reason("registry", text, code=error.code),))
         self._was_healthy = verdict.health is Health.HEALTHY
+        self._warn_about_addresses()
         return verdict
+
+    def _warn_about_addresses(self) -> None:
+        for warning in self.registry.address_warnings():
+            if warning not in self.address_warnings:
+                self.address_warnings.append(warning)
+                self.show_warning(warning)
 
     def _check(self) -> Verdict:
         if not self._is_connected:
