@@ -597,17 +597,16 @@ def test_process_of_another_user_is_not_taken_for_the_node(machine: Machine) -> 
     The guard must ignore that process and start the node.
     """
     guard = armed_guard(machine)
-    arguments = ["java", "-f", "/dev/null", "--", *shlex.split(machine.start_command)[1:]]
+    arguments = ["java", "-c", "read line", "sh", *shlex.split(machine.start_command)[1:]]
     with tempfile.TemporaryDirectory() as directory:
         Path(directory).chmod(0o755)
-        program = shutil.copy(str(shutil.which("tail")), f"{directory}/java")
-        impostor = subprocess.Popen(
-            arguments, executable=program, user=4242, stderr=subprocess.DEVNULL
-        )
+        program = shutil.copy("/bin/sh", f"{directory}/java")
+        impostor = subprocess.Popen(arguments, executable=program, user=4242, stdin=subprocess.PIPE)
         machine.neighbours.append(impostor)
         machine.stop()
         guard.close()
         wait_for_guard_exit(machine)
+        assert impostor.poll() is None
         impostor.kill()
 
     assert machine.starts == 1

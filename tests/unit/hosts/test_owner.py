@@ -59,22 +59,25 @@ class Installation:
     def process(self, mode: int = 0o755, user: int = USER) -> "Iterator[int]":
         """Run a process of the user with the command line of a node."""
         program = self.root_only_directory.parent / "java"
-        shutil.copy(str(shutil.which("tail")), program)
+        shutil.copy("/bin/sh", program)
         program.chmod(mode)
         jar = f"{self.path}/libs/kafka_2.13-4.4.0.jar"
-        command = [self.java, "-f", "/dev/null", "--", "-cp", jar, "kafka.Kafka", self.properties]
+        # Without -p, a set-user-ID shell would give up its effective user.
+        command = [self.java, "-p", "-c", "echo; read line", "sh"]
+        command += ["-cp", jar, "kafka.Kafka", self.properties]
         with subprocess.Popen(
             command,
             executable=program,
             user=user,
             group=user,
             extra_groups=[GROUP],
+            stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
         ) as process:
             assert process.stdout is not None
-            assert process.stdout.readline()  # wait until tail is running
+            assert process.stdout.readline()  # wait until the shell is running
             yield process.pid
+            assert process.poll() is None
             process.kill()
 
 
