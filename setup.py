@@ -82,7 +82,7 @@ setup(
     python_requires=">=3.10",
     # We use private names of kafka-python, kazoo and paramiko. Test a release before allowing it.
     install_requires=[
-        "cryptography>=42",
+        "cryptography>=45",  # older releases report a missing passphrase as an invalid key
         "Jinja2>=3.1",
         "kafka-python>=3.0.12,<3.1",
         "kazoo>=2.11,<2.12",

@@ -1,23 +1,11 @@
-"""We use private names of some libraries, so an install must not pick an untested release."""
+"""An install must not pick a release of a library that is untested, or known not to work."""
 
-import ast
 from importlib.metadata import version
-from pathlib import Path
 
 import pytest
-from packaging.requirements import Requirement
 from packaging.version import Version
 
-SETUP_PY = Path(__file__).parents[2] / "setup.py"
-
-
-def requirements() -> dict[str, Requirement]:
-    (lines,) = (
-        ast.literal_eval(node.value)
-        for node in ast.walk(ast.parse(SETUP_PY.read_text(encoding="utf-8")))
-        if isinstance(node, ast.keyword) and node.arg == "install_requires"
-    )
-    return {requirement.name: requirement for requirement in map(Requirement, lines)}
+from tests.support.readers.requirements import requirements
 
 
 @pytest.mark.parametrize(
@@ -28,3 +16,7 @@ def test_only_tested_releases_are_allowed(name: str, untested: str) -> None:
     allowed_versions = requirements()[name].specifier
     assert Version(version(name)) in allowed_versions
     assert Version(untested) not in allowed_versions
+
+
+def test_cryptography_that_cannot_open_an_encrypted_ssh_key_is_excluded() -> None:
+    assert Version("44.0.3") not in requirements()["cryptography"].specifier
