@@ -12,6 +12,7 @@ from dataclasses import replace
 from difflib import get_close_matches
 from urllib.parse import urlsplit
 
+from kafka_rolling_restart.cli import librdkafka
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.access import KERBEROS, OAUTH, KafkaAccess, Login, TokenSource
 from kafka_rolling_restart.settings.jaas import parse_jaas
@@ -72,6 +73,7 @@ def read_client_properties(name: str) -> KafkaAccess:
 
     Raises `UsageError` for a file that cannot be read, or a setting that is wrong or not supported.
     """
+    properties: Mapping[str, str] = {}
     mistakes: list[str] = []
     try:
         properties = parse_properties(read_text(name))
@@ -79,6 +81,11 @@ def read_client_properties(name: str) -> KafkaAccess:
         access = _access(Settings(properties), f"{name}: {JAAS}")
         return replace(access, warnings=tuple(f"{name}: {line}" for line in mistakes))
     except UsageError as error:
+        if any(
+            setting.startswith("sasl.") for setting in librdkafka.find_ignored_names(properties)
+        ):
+            # The error would mislead: without sasl.mechanism, for example, it is about Kerberos.
+            raise UsageError(f"{name}: {'; '.join(mistakes)}", code=INVALID) from error
         raise UsageError("; ".join([f"{name}: {error}", *mistakes]), code=error.code) from error
 
 
@@ -202,6 +209,8 @@ def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
 
 def _mistakes(properties: Mapping[str, str]) -> Iterator[str]:
     """Yield a message for each probable mistake that Kafka's tools ignore."""
+    if advice := librdkafka.describe_ignored_names(properties, MODULES):
+        yield advice
     misspellings = list(_misspellings(properties))
     yield from misspellings
     if "security.protocol" in properties:
@@ -222,7 +231,7 @@ def _is_for_a_client(setting: str) -> bool:
 
 
 def _misspellings(properties: Mapping[str, str]) -> Iterator[str]:
-    for key in properties.keys() - set(KNOWN_SETTINGS):
+    for key in properties.keys() - {*KNOWN_SETTINGS, *librdkafka.REPLACEMENTS}:
         if not 10 < len(key) < 70:  # not close to any name that we read
             continue
         near = get_close_matches(

@@ -27,6 +27,7 @@ from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output import health
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.writer import STDERR, STDOUT
+from kafka_rolling_restart.roll.findings import suggest_listener
 from kafka_rolling_restart.settings.access import NONE
 
 # Short, because a broker whose host has just died is still a member, but never responds.
@@ -86,8 +87,20 @@ def inspect_cluster(setup: Setup, report: Report, clock: Clock) -> Inspection:
     else:
         inspection = inspect(checker, checker.check(), ids, clock)
     if setup.cluster.zookeeper:  # with KRaft, the registry's warnings are about a plan
-        inspection = replace(inspection, warnings=(*registry.warnings(), *inspection.warnings))
+        warnings = (*registry.warnings(), *_listener_warnings(inspection), *inspection.warnings)
+        inspection = replace(inspection, warnings=warnings)
     return replace(inspection, address_warnings=tuple(checker.address_warnings))
+
+
+def _listener_warnings(inspection: Inspection) -> list[Problem]:
+    """Suggest --listener, unless the metrics of some broker show that the host names work."""
+    failures = [reason for reason in inspection.verdict.reasons if reason.code == "no-metrics"]
+    advice = suggest_listener(inspection.nodes)
+    if not advice or len(failures) < len(inspection.nodes):
+        return []
+    return [
+        Problem(f"no metrics could be read from the brokers' hosts. {advice}", code="no-metrics")
+    ]
 
 
 def _warn(report: Report, warning: Problem) -> None:

@@ -86,6 +86,8 @@ class Broker:
     port: int = 0  # of its listener for Kafka's protocol, 0 if it is unknown
     is_broker: bool = True
     is_controller: bool = False
+    # With ZooKeeper: the names of its listeners that have another host, as --listener takes them.
+    other_listeners: tuple[str, ...] = field(default=(), compare=False)
 
     def __str__(self) -> str:
         return f"{self.kind} {self.id} ({self.host})"

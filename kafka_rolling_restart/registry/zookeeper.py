@@ -102,11 +102,14 @@ class ZooKeeper:
         known = {}
         for broker_id, (data, _stat) in self._registrations(ids).items():
             host = host_of(broker_id, data, listener)
-            content, _listeners = _read(data)
+            content, endpoints = _read(data)
             self._has_stale_isr |= content.get("version", PROTOCOL_2_7) < PROTOCOL_2_7
             rack = shorten(content.get("rack") or "", 40)
             _, port = self._kafka.addresses.get(broker_id, ("", 0))
-            known[broker_id] = Broker(broker_id, host, rack, port)
+            others = tuple(
+                name for name, other_host, _ in endpoints if other_host not in ("", host)
+            )
+            known[broker_id] = Broker(broker_id, host, rack, port, other_listeners=others)
         if _is_kraft_controller(self._controller()):
             servers = ",".join(map(joined, list(self._kafka.addresses.values())[:3]))
             raise Refused(

@@ -15,9 +15,10 @@ from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.output.tables import NOT_IN_PLAN, PlanRow
 from kafka_rolling_restart.roll.plan import OWN_COMMANDS
 from kafka_rolling_restart.rules import quorum as quorums
+from kafka_rolling_restart.text import quoted
 
 MAX_LISTED = 10  # up to so many brokers with the same problem or note get a line each
-MAX_NAMED = 3  # brokers that are named in a problem that several share
+MAX_NAMED = 3  # brokers or listeners that are named in one message
 ADDRESS = re.compile(r"\b\d{1,3}(\.\d{1,3}){3}\b|\bpid \d+")
 CONTROLLED_SHUTDOWN_S = 300.0  # how long a stopping broker waits for the quorum (Kafka 4.1)
 FLUSH_S = 30.0  # without a quorum to wait for, a large broker still has to flush its logs
@@ -152,6 +153,15 @@ def describe_unchecked(hosts: Iterable[Readiness], failures: bool = False) -> li
         f"the preflight did not check {subjects} of {counted(count, 'node')}: {reason}"
         for (subjects, reason), count in counts.items()
     ]
+
+
+def suggest_listener(unreached: Iterable[Broker]) -> str:
+    """Return the advice to use --listener if one of these brokers has another host name, or ""."""
+    listeners = sorted({name for broker in unreached for name in broker.other_listeners})
+    if not listeners:
+        return ""
+    options = " or ".join(f"--listener {quoted(name)}" for name in listeners[:MAX_NAMED])
+    return f"If these host names do not work from here, use those of another listener: {options}"
 
 
 def _generalise(text: str, broker: Broker) -> str:

@@ -34,6 +34,7 @@ from kafka_rolling_restart.roll.findings import (
     list_problems,
     make_findings,
     plan_rows,
+    suggest_listener,
 )
 from kafka_rolling_restart.roll.leaders import WITHOUT_ELECTIONS
 from kafka_rolling_restart.roll.roll import Roll
@@ -45,6 +46,7 @@ from kafka_rolling_restart.rules.quorum import never_tolerates
 PROGRESS_INTERVAL_S = 5.0  # between two progress messages about the hosts
 REPEAT_PROGRESS_S = 30.0  # after which an unchanged count is reported again
 ELECTION_CHECK_TIMEOUT_S = 10.0  # for the request that tests the permission to elect leaders
+UNREACHED_CODES = ("ssh-unreachable", "no-metrics")  # another host name may solve these problems
 BOOT_ID_FILE = Path("/proc/sys/kernel/random/boot_id")
 
 
@@ -98,6 +100,8 @@ def preflight(
             f"the preflight found {counted(count, 'problem')}, see above{home_hint}; no broker "
             "was touched"
         )
+        if advice := suggest_listener(_unreached_nodes(roll, findings)):
+            text += f". {advice}"
         raise Refused(text, code="preflight-failed")
     check_leader_election(roll)
     clients.report_plan(roll)
@@ -110,6 +114,14 @@ def preflight(
     if roll.plan:
         line = plan.describe_duration(roll.plan, batches, roll.rule, roll.pace.pause)
         roll.report.say(line.text, brief=line.brief)
+
+
+def _unreached_nodes(roll: Roll, findings: Mapping[int, Finding]) -> list[Broker]:
+    return [
+        roll.brokers[node_id]
+        for node_id, finding in findings.items()
+        if any(problem.code in UNREACHED_CODES for problem in finding.problems)
+    ]
 
 
 def _read_metrics(roll: Roll) -> dict[int, MetricsReading]:

@@ -507,3 +507,11 @@ def test_host_that_cannot_run_commands_is_reported_with_the_reason(harness: SshH
 def test_command_that_prints_4_mib_on_each_stream_does_not_deadlock(harness: SshHarness) -> None:
     noisy_command = "head -c 4194304 /dev/zero | tr '\\0' x | tee /dev/stderr"
     assert harness.run("n3", f"{noisy_command}; exit 7").status == 7
+
+
+def test_server_that_requires_two_keys_is_reported_as_accepting_one(tmp_path: Path) -> None:
+    with SshHarness(tmp_path) as harness:
+        harness.sshd(1, AuthenticationMethods="publickey,publickey")
+        harness.reset(1)
+        with pytest.raises(SshError, match=f"it accepted .*{KEY}, but .* allows publickey"):
+            harness.run("n1")

@@ -808,3 +808,15 @@ def test_store_must_be_readable_by_the_nodes_user(node, public_jars):
 
     (node.directory / "broker.pem").chmod(0o644)
     assert node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/broker.pem") == "ok"
+
+
+@needs_root
+@pytest.mark.parametrize("pattern", ["*.jar", "kafka_2*.jar", "kafka-clients*.jar"])
+def test_private_jars_are_a_standing_limit_of_a_restricted_login(node, public_jars, pattern):
+    for jar in Path(public_jars).parent.glob(pattern):
+        jar.chmod(0o640)
+    node.start(classpath=public_jars)
+    log_in_as_restricted_user(node)
+
+    assert node.check() == f"unchecked: {SETTINGS} {LOG_DIRS}"
+    assert not node.start_check.result.failures

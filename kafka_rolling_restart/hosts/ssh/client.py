@@ -310,7 +310,8 @@ class SshSession:
             text = f"`{name}` did not finish within {seconds:.0f} s"
             if stderr and secret is None:  # another program may echo its input
                 text += (
-                    f". It never began, and the login ({self._where}) printed: {excerpt(stderr)}"
+                    f". It had not begun yet, and may still run. The login ({self._where}) "
+                    f"printed: {excerpt(stderr)}"
                 )
             raise NotEnded(text, sent=True, code="command-end-not-seen")
         result = CommandResult(name, status, stdout, seconds, stderr)

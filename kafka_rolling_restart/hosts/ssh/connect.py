@@ -202,7 +202,8 @@ class Connecting:
                     raise
         raise EOFError(
             "the connection was closed twice before the SSH banner (too many logins at once, or "
-            "failed logins? See MaxStartups and PerSourcePenalties in the host's sshd_config)"
+            "failed logins? See MaxStartups, PerSourceMaxStartups and PerSourcePenalties in the "
+            f"host's sshd_config. The tool starts up to {UNFINISHED} logins at a time)"
         )
 
     def _reach(self, target: Target, jump_host: Any) -> Any:

@@ -9,7 +9,7 @@ import socket
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from shlex import quote
@@ -37,6 +37,10 @@ from kafka_rolling_restart.text import quoted
 
 AGENT_TIMEOUT_S = 10.0  # for listing the keys of the SSH agent
 MAX_PASSPHRASE_PROMPTS = 3  # for each key
+THE_PASSWORD = "the password"  # its name in `_Attempts`
+PASSWORD_EXCLUDED = (
+    "no password was sent (PasswordAuthentication or PreferredAuthentications excludes it)"
+)
 
 
 @dataclass(frozen=True)
@@ -46,6 +50,14 @@ class Offer:
     label: str  # its name in messages
     key: Any  # paramiko's key object
     blob: bytes  # the public key or certificate, as it is sent
+
+
+@dataclass
+class _Attempts:
+    """The keys and the password that one login has offered, by their names in messages."""
+
+    refused: list[str] = field(default_factory=list)
+    accepted: list[str] = field(default_factory=list)  # but the server required another factor
 
 
 class Credentials:
@@ -84,20 +96,25 @@ class Credentials:
     def log_in(self, transport: Any, target: Target, is_last: bool = True) -> None:
         """Log in on a connection whose host key was verified. Raises `paramiko.SSHException`. Only
         the last host gets the password, never a jump host."""
-        refused: list[str] = []
+        attempts = _Attempts()
         allowed: Sequence[str] = ()
         if PUBLIC_KEY in target.methods:
             with closing(_Agent(target.agent)) as agent:
                 offers = self._offers(target, agent.get_keys())
-                allowed = _offer_keys(transport, target.user, offers, refused)
+                allowed = _offer_keys(transport, target.user, offers, attempts)
         if self._password and is_last:
             with self._password.trial.turn():
                 if not self._password.trial.refused_by:
-                    allowed = _offer_password(transport, target, self._password, refused) or allowed
+                    allowed = (
+                        _offer_password(transport, target, self._password, attempts) or allowed
+                    )
         if not self._password and KEYBOARD in target.methods and KEYBOARD in allowed:
             _answer_nothing(transport, target.user)
         if not transport.is_authenticated():
-            reasons = self._explain_refusal(transport, target, refused, allowed)
+            if attempts.accepted:
+                reasons = self._explain_missing_factor(target, attempts, allowed, is_last)
+            else:
+                reasons = self._explain_refusal(transport, target, attempts.refused, allowed)
             raise paramiko.AuthenticationException("; ".join(reasons))
 
     def _offers(self, target: Target, agent_keys: Sequence[Any]) -> list[Offer]:
@@ -173,6 +190,32 @@ class Credentials:
             code="key-passphrase-wrong",
         )
 
+    def _explain_missing_factor(
+        self, target: Target, attempts: _Attempts, allowed: Sequence[str], is_last: bool
+    ) -> list[str]:
+        reasons = [
+            f"it accepted {' and '.join(attempts.accepted)}, but requires another factor "
+            f"(AuthenticationMethods), for which it allows {', '.join(allowed)}"
+        ]
+        if PUBLIC_KEY in allowed:
+            reasons.append("the tool can use a key only as the first factor")
+        if KEYBOARD in allowed:
+            reasons.append("the tool cannot enter a one-time code")
+        password_methods = {PASSWORD, KEYBOARD}.intersection(allowed)
+        if not password_methods or THE_PASSWORD in attempts.accepted:
+            return reasons
+        if THE_PASSWORD in attempts.refused:
+            reasons.append("the server refused the password")
+        elif not is_last:
+            reasons.append("no password is sent to a jump host")
+        elif not self._password:
+            reasons.append("to send a password, add --ask-ssh-password")
+        elif other_host := self._password.trial.refused_by:
+            reasons.append(f"the password was not sent: {other_host} already rejected it")
+        elif not password_methods & target.methods:
+            reasons.append(PASSWORD_EXCLUDED)
+        return reasons
+
     def _explain_refusal(
         self, transport: Any, target: Target, refused: Sequence[str], allowed: Sequence[str]
     ) -> list[str]:
@@ -183,7 +226,7 @@ class Credentials:
             ]
         password = self._password
         tried = f"it refused {', '.join(refused)}" if refused else ""
-        if password and password.trial.refused_by and "the password" not in refused:
+        if password and password.trial.refused_by and THE_PASSWORD not in refused:
             tried = (
                 f"{tried or 'no key was available'}, and the password was not sent: "
                 f"{password.trial.refused_by} already rejected it"
@@ -193,10 +236,7 @@ class Credentials:
             reasons.append(f"it allows {', '.join(allowed)}")
         reasons += [self._unusable[path] for path in target.keys if path in self._unusable]
         if password and not target.methods & {PASSWORD, KEYBOARD}:
-            reasons.append(
-                "no password was sent (PasswordAuthentication or PreferredAuthentications "
-                "excludes it)"
-            )
+            reasons.append(PASSWORD_EXCLUDED)
         return reasons
 
 
@@ -206,7 +246,7 @@ def _can_try_another_method(transport: Any) -> bool:
 
 
 def _offer_keys(
-    transport: Any, user: str, offers: Iterable[Offer], refused: list[str]
+    transport: Any, user: str, offers: Iterable[Offer], attempts: _Attempts
 ) -> Sequence[str]:
     """Try keys until one is accepted. Return the methods that the server allows, if known."""
     for offer in offers:
@@ -215,18 +255,19 @@ def _offer_keys(
         try:
             further_methods: Sequence[str] = transport.auth_publickey(user, offer.key)
             if further_methods:  # the key was accepted, but the server requires more
+                attempts.accepted.append(offer.label)
                 return further_methods
         except paramiko.BadAuthenticationType as error:
             return error.allowed_types
         except paramiko.AuthenticationException:
-            refused.append(offer.label)
+            attempts.refused.append(offer.label)
         except paramiko.SSHException as error:
-            refused.append(f"{offer.label} ({error})")
+            attempts.refused.append(f"{offer.label} ({error})")
     return ()
 
 
 def _offer_password(
-    transport: Any, target: Target, password: Secret, refused: list[str]
+    transport: Any, target: Target, password: Secret, attempts: _Attempts
 ) -> Sequence[str]:
     """Try the password with each method. Return the methods that the server allows, if known."""
 
@@ -250,11 +291,12 @@ def _offer_password(
                 further_methods = transport.auth_interactive(target.user, answers)
             password.trial.end(target.name, is_right=True)
             if further_methods:  # the password was accepted, but the server requires more
+                attempts.accepted.append(THE_PASSWORD)
                 return list(further_methods)
         except paramiko.BadAuthenticationType as error:
             allowed = error.allowed_types
         except paramiko.AuthenticationException:
-            refused.append("the password")
+            attempts.refused.append(THE_PASSWORD)
             password.trial.end(target.name, is_right=False)
             return allowed  # servers count failures, so do not send the same password again
     return allowed

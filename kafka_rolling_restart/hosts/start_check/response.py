@@ -7,7 +7,7 @@ removed all secrets.
 import re
 import zlib
 from base64 import b64decode
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 
@@ -22,6 +22,17 @@ CLASS_VERSION_OFFSET = 44  # class file version 61 is Java 17
 MAX_DEFINITIONS_BYTES = 2**20
 INCONCLUSIVE = "Kafka's own check was inconclusive"
 JAVA_FAILURE = "the check failed: "  # how StartCheck.java marks an error of its own
+MISSING_CLASS = re.compile("ClassNotFoundException|NoClassDefFoundError")
+PRIVATE_JAVA = "the SSH user cannot run the node's Java"
+PACKAGES = {  # of the programs that start_check.sh may report as lacking
+    "flock": "util-linux",
+    "setpriv": "util-linux",
+    "base64": "coreutils",
+    "mktemp": "coreutils",
+    "readlink": "coreutils",
+    "timeout": "coreutils",
+    "find": "findutils",
+}
 # the subjects of `Unchecked`
 SETTINGS = "the configuration"
 LOG_DIRS = "the log directories"
@@ -72,10 +83,7 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
         return Configuration(broken=too_old)
     # A response that is too long loses its beginning, and a missing line is not a missing setting.
     if not {"begun", "finished"} <= dict(pairs).keys():
-        reason = values.get("unchecked", INCONCLUSIVE)
-        if "lacks_access" in values and "unchecked" in values:
-            return Configuration(denied=(SETTINGS, LOG_DIRS), tls=NodeTls(unchecked=reason))
-        return unchecked_because(reason, is_failure="unchecked" not in values)
+        return _judge_unfinished(parse(output))
     settings = _parse_settings(pairs, started_ms, path, is_path_certain="uncertain" not in values)
     listeners = parse_listeners(pairs, settings or NextSettings(), started_ms)
     unchecked = _values(pairs, "unchecked")
@@ -87,7 +95,7 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
     broken = "; ".join(_values(pairs, "broken"))
     doubts = _values(pairs, "doubt")
     has_failed = broken or doubts or any(listener.rejection for listener in listeners)
-    return Configuration(
+    configuration = Configuration(
         broken=broken,
         doubts=doubts,
         stray_dirs=_values(pairs, "stray_dir"),
@@ -98,6 +106,41 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
         tls=NodeTls(tuple(listeners), now, unchecked="; ".join((*unchecked, *doubts))),
         mark="" if has_failed else mark,  # the fix may not change any file that the check has read
         files=tuple(path for key, path in pairs if key == "file" and path.startswith("/")),
+    )
+    return _with_private_jars(configuration) if "private_jars" in values else configuration
+
+
+def _judge_unfinished(pairs: Pairs) -> Configuration:
+    """Explain a response in which the Java classes did not run to their end."""
+    values = dict(pairs)
+    limit = values.get("unchecked", PRIVATE_JAVA if "private_java" in values else "")
+    if programs := [name for name in PACKAGES if ("lacks_program", name) in pairs]:
+        return unchecked_because(_describe_missing(programs), is_failure=not limit)
+    if limit and "lacks_access" in values:
+        return Configuration(denied=(SETTINGS, LOG_DIRS), tls=NodeTls(unchecked=limit))
+    return unchecked_because(limit or INCONCLUSIVE, is_failure=not limit)
+
+
+def _describe_missing(programs: Sequence[str]) -> str:
+    names = " and ".join(f"`{program}`" for program in programs)
+    packages = " and ".join(dict.fromkeys(PACKAGES[program] for program in programs))
+    return (
+        f"the host lacks {names}, or has only BusyBox's. To allow the check, install {packages} "
+        "there"
+    )
+
+
+def _with_private_jars(configuration: Configuration) -> Configuration:
+    """Treat a missing class as a lack of privileges: Java ignores a jar that it cannot read. Any
+    other failure stays one."""
+    explained = set(filter(MISSING_CLASS.search, configuration.failures))
+    if not explained:
+        return configuration
+    return replace(
+        configuration,
+        unchecked=tuple(reason for reason in configuration.unchecked if reason not in explained),
+        failures=tuple(reason for reason in configuration.failures if reason not in explained),
+        denied=(SETTINGS, LOG_DIRS),
     )
 
 

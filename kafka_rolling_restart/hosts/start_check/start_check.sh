@@ -184,7 +184,35 @@ is_unchanged() {
 
 # take_turn: wait for the checks of other nodes on the host, because each takes a JVM
 take_turn() {
-    exec 9< / && flock -w 60 9
+    exec 9< / && flock -w 60 9 && return
+    # Unlocking never waits, so this fails only without `flock`, or with BusyBox's, which has no -w.
+    flock -w 1 -u 9 || say lacks_program flock
+    return 1
+}
+
+# say_obstacles: print what the host or the login lacks. That only explains a check that has failed.
+say_obstacles() {
+    case $said in
+        *check_finished*) ;;
+        *) say_missing_programs ;;
+    esac
+    has_access_of_owner && return
+    [ ! -e "$java" ] || [ -x "$java" ] || say private_java yes
+    for jar in "$libs"/*.jar; do
+        if [ -e "$jar" ] && [ ! -r "$jar" ]; then
+            say private_jars yes
+            return
+        fi
+    done
+}
+
+say_missing_programs() {
+    readlink -m -- / > /dev/null || say lacks_program readlink # BusyBox's has neither -m nor -e
+    for program in base64 mktemp timeout; do
+        command -v "$program" > /dev/null || say lacks_program "$program"
+    done
+    [ -n "$is_owner" ] || command -v find > /dev/null || say lacks_program find
+    ! is_other || /usr/bin/setpriv --reuid=0 true || say lacks_program setpriv
 }
 
 # say_result: print `$said`, and the fingerprint with the files that it lists
@@ -274,7 +302,9 @@ check() {
         *) set -- $unit_arguments ;;
     esac
     has_access_of_owner || say lacks_access yes
+    said=
     if say_if_unusable; then
+        say_missing_programs # the file is read with some of them
         return
     elif [ ! -r "$libs" ]; then
         say unchecked "Kafka's libraries cannot be read"
@@ -282,6 +312,7 @@ check() {
         try_javas "$@"
         say_result
     fi
+    say_obstacles
 }
 
 # --- The queries

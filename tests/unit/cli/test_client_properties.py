@@ -1,6 +1,7 @@
 """Client properties files are read the way Kafka's own tools read them."""
 
 import os
+import re
 import ssl
 from collections.abc import Sequence
 from dataclasses import replace
@@ -17,6 +18,7 @@ from kafka_rolling_restart.settings.access import KafkaAccess
 from kafka_rolling_restart.settings.paths import TEXT_LIMIT
 from kafka_rolling_restart.settings.properties import parse_properties
 from kafka_rolling_restart.settings.stores import private_key
+from kafka_rolling_restart.text import masked_message
 from tests.support.effort import effort
 from tests.support.fakes.kafka import FakeKafka
 from tests.support.samples.certificates import CertificateAuthority
@@ -376,7 +378,8 @@ USE_SASL_SSL = "security.protocol=SASL_SSL"
         (DEFAULT_MECHANISM_ERROR, [USE_SASL_SSL]),
         ("security.protocol: 'TLS' is not one of PLAINTEXT, SSL,", ["security.protocol=TLS"]),
         ("security.protocol: '' is not one of PLAINTEXT, SSL,", ["security.protocol="]),
-        ("did you mean sasl.mechanism?", [USE_SASL_SSL, "sasl.mechanisms=PLAIN"]),
+        ("did you mean sasl.mechanism?", [USE_SASL_SSL, "sasl.mechansim=PLAIN"]),
+        ("Write `sasl.mechanism=PLAIN`", [USE_SASL_SSL, "sasl.mechanisms=PLAIN"]),
         (
             "config.providers.a.class: it is missing. Use one of",
             [
@@ -632,3 +635,40 @@ def test_quoted_store_password_from_a_provider_is_named(tmp_path):
 def test_trust_store_in_place_of_a_key_store_gets_advice(tmp_path):
     store = f"ssl.keystore.location={STORES}/trust.jks"
     assert "Remove that line" in str(usage_error_for(tmp_path, "security.protocol=SSL", store))
+
+
+LIBRDKAFKA_LOGIN = ["sasl.username=me", f"sasl.password={SECRET}"]
+LIBRDKAFKA_OAUTH = [
+    "sasl.oauthbearer.client.id=me",
+    f"sasl.oauthbearer.client.secret={SECRET}",
+    "sasl.oauthbearer.token.endpoint.url=http://127.0.0.1:1/token",
+]
+
+
+@pytest.mark.parametrize(
+    ("setting", "mechanism", "login"),
+    [
+        ("sasl.mechanisms", "PLAIN", LIBRDKAFKA_LOGIN),
+        ("sasl.mechanism", "SCRAM-SHA-512", LIBRDKAFKA_LOGIN),
+        ("sasl.mechanisms", "OAUTHBEARER", LIBRDKAFKA_OAUTH),
+    ],
+)
+def test_librdkafka_file_works_with_the_lines_that_its_error_prints(
+    tmp_path, setting, mechanism, login
+):
+    lines = ["security.protocol=SASL_PLAINTEXT", f"{setting}={mechanism}", *login]
+    message = masked_message(str(usage_error_for(tmp_path, *lines)))
+    assert "client.properties: it uses librdkafka's names" in message
+    assert "GSSAPI" not in message
+
+    access = read_properties(tmp_path, *lines, *re.findall("`(.*?)`", message))
+    assert access.sasl_mechanism == mechanism
+    assert not access.warnings
+
+
+def test_librdkafka_names_are_only_a_warning_in_a_usable_file(tmp_path):
+    access = read_properties(tmp_path, "security.protocol=SSL", "ssl.ca.location=/ca.pem")
+
+    (warning,) = access.warnings
+    assert "(ssl.ca.location)" in warning
+    assert "`ssl.truststore.location=" in warning

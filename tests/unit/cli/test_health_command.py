@@ -526,3 +526,19 @@ def test_json_that_cannot_be_written_is_an_error():
         os.close(saved_stdout)
 
     assert (outcome.status, outcome.code) == (ExitStatus.USAGE, "report-not-written")
+
+
+@pytest.mark.parametrize(("source", "is_suggested"), [("jolokia", True), ("none", False)])
+def test_another_listener_is_suggested_if_no_metrics_can_be_read(source, is_suggested):
+    """Nothing listens on the metrics port."""
+    world = make_world(ZOOKEEPER)
+    brokers = {
+        broker.id: replace(broker, host="127.0.0.1", other_listeners=("OUTSIDE",))
+        for broker in world.registry.brokers().values()
+    }
+    world.registry.brokers = lambda _listener: brokers
+    port = ["--jolokia-port=1"] if source == "jolokia" else []
+
+    report = health_report(world, "--health", "--metrics", source, *port)
+
+    assert ("--listener OUTSIDE" in str(report["warnings"])) == is_suggested

@@ -392,3 +392,14 @@ def test_broker_started_after_the_run_began_makes_the_state_unknown(
     # Make requests to ZooKeeper fail.
     harness.ensemble.read = None
     assert harness.state().unknown
+
+
+@pytest.mark.parametrize(
+    ("listener", "expected"), [(None, ("OUTSIDE",)), ("outside", ("INSIDE", "SAME_HOST"))]
+)
+def test_only_listeners_with_another_host_are_alternatives(harness, listener, expected) -> None:
+    endpoints = ["INSIDE://127.0.0.8:1", "SAME_HOST://127.0.0.8:2", "OUTSIDE://127.0.0.9:3"]
+    registration = {"host": "127.0.0.8", "endpoints": endpoints}
+    harness.ensemble.nodes["/brokers/ids/1"] = json.dumps(registration).encode()
+
+    assert harness.registry.brokers(listener)[1].other_listeners == expected

@@ -11,6 +11,7 @@ from kafka_rolling_restart.model.broker import Broker, Jvm, Metrics, MetricsRead
 from kafka_rolling_restart.model.cluster_state import ClusterState
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
+from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from kafka_rolling_restart.roll.preflight import (
     _report_versions,
@@ -312,3 +313,23 @@ def test_quiet_prints_a_failed_check_but_no_standing_limit(
 
     assert exit_code == 0
     assert ("the preflight did not check" in output) == is_printed
+
+
+@pytest.mark.parametrize(
+    ("code", "other_listeners", "ending"),
+    [
+        ("ssh-unreachable", ("OUTSIDE",), "--listener OUTSIDE"),
+        ("no-metrics", ("A", "B"), "--listener A or --listener B"),
+        ("ssh-unreachable", (), "no broker was touched"),
+        ("login-refused", ("OUTSIDE",), "no broker was touched"),
+    ],
+)
+def test_another_listener_is_suggested_for_an_unreachable_host(code, other_listeners, ending):
+    world = SingleRestartWorld()
+    world.registry.lock_problem = lambda: None
+    roll = world.make_roll()
+    roll.brokers = {1: replace(roll.brokers[1], other_listeners=other_listeners)}
+    roll.hosts[1].preflight = lambda _jvm: Readiness(problems=(Problem("failed", code=code),))
+
+    with pytest.raises(Refused, match=f"{ending}$"):
+        preflight(roll, controller=1, commands=lambda _node: ("stop", "start"))

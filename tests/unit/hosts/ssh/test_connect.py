@@ -131,7 +131,7 @@ def test_disconnect_before_the_banner_is_retried_once() -> None:
     assert server.connection_count == 2
     # The first attempt has no delay, and the retry waits for HUNG_UP_S.
     assert sleeps == [0.0, HUNG_UP_S]
-    assert "MaxStartups" in message
+    assert "MaxStartups, PerSourceMaxStartups and PerSourcePenalties" in message
 
 
 @pytest.mark.parametrize("banner", [b"", b"SSH-2.0-x\r\n"], ids=["timeout", "disconnect"])

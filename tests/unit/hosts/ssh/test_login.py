@@ -532,3 +532,34 @@ def test_second_factor_without_prompts_succeeds(tmp_path: Path) -> None:
 
     assert not login_error(PromptlessTransport(), host, WITH_PASSPHRASE)
     assert login_error(CodePromptTransport(), host, WITH_PASSPHRASE)
+
+
+class AcceptsKeyAsFirstFactor(FakeTransport):
+    def auth_publickey(self, user: str, key: paramiko.PKey) -> list[str]:
+        return self._server_methods
+
+
+@pytest.mark.parametrize(
+    ("factor", "password", "is_last", "client_methods", "ending"),
+    [
+        (PUBLIC_KEY, "", True, [], "a key only as the first factor"),
+        (PUBLIC_KEY, SECRET, True, [], "a key only as the first factor"),
+        ("gssapi-with-mic", "", True, [], "it allows gssapi-with-mic"),
+        (PASSWORD, "", True, [], "add --ask-ssh-password"),
+        (PASSWORD, "wrong", True, [], "refused the password"),
+        (PASSWORD, SECRET, False, [], "no password is sent to a jump host"),
+        (PASSWORD, SECRET, True, [PUBLIC_KEY], "PreferredAuthentications excludes it)"),
+    ],
+)
+def test_missing_second_factor_is_reported_with_the_accepted_key(
+    tmp_path, factor, password, is_last, client_methods, ending
+) -> None:
+    key = write_key(tmp_path / "key")
+    host = make_target(*client_methods, keys=(key,))
+    passwords = Passwords(ssh=Secret(password) if password else None)
+
+    message = login_error(AcceptsKeyAsFirstFactor(factor), host, passwords, is_last)
+
+    assert message.startswith(f"it accepted {key}, but requires another factor")
+    assert f"it allows {factor}" in message
+    assert message.strip().endswith(ending)

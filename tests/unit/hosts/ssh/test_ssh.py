@@ -644,3 +644,12 @@ def test_timeout_shows_only_what_a_forced_command_printed(output, secret, shown)
 
     assert str(raised.value).partition("(ssh root@n1) printed: ")[2] == shown
     assert "hunter2" not in str(raised.value)
+
+
+def test_timeout_during_a_slow_login_says_that_the_command_may_still_run():
+    transport = FakeTransport()
+    transport.open_session = lambda timeout: PrintsAndHangs("tput: No value for $TERM")
+    with pytest.raises(NotEnded, match="had not begun yet, and may still run") as raised:
+        SshSession(transport, Links(), "ssh root@n1").run("id -u", 0.01)
+
+    assert raised.value.sent

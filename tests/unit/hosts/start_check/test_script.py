@@ -23,6 +23,7 @@ from kafka_rolling_restart.hosts.facts import (
 )
 from kafka_rolling_restart.hosts.probing import START_FILES
 from kafka_rolling_restart.hosts.start_check.response import (
+    INCONCLUSIVE,
     LOG_DIRS,
     SETTINGS,
     Configuration,
@@ -557,3 +558,78 @@ def test_a_missing_log_directory_is_not_fatal_after_a_reboot(
     requires_formatted_directory = "needs_format" in node.check_flags
 
     assert requires_formatted_directory is (not has_rebooted)
+
+
+# BusyBox rejects these options, and otherwise acts like the real program.
+BUSYBOX = {
+    "flock": 'flock() { [ "$1" != -w ] && command flock "$@"; }',
+    "readlink": 'readlink() { [ "$1" != -e ] && [ "$1" != -m ] && command readlink "$@"; }',
+}
+
+
+@pytest.mark.parametrize(
+    ("definitions", "programs", "packages"),
+    [
+        (["flock() { return 127; }"], "`flock`", "util-linux"),
+        ([BUSYBOX["readlink"]], "`readlink`", "coreutils"),
+        (BUSYBOX.values(), "`flock` and `readlink`", "util-linux and coreutils"),
+    ],
+    ids=["no flock", "BusyBox's readlink", "only BusyBox"],
+)
+def test_missing_program_is_named_with_its_package(node, definitions, programs, packages):
+    script = "\n".join([*definitions, query_script(*node.configuration_query())])
+    (reason,) = judge_configuration(run_in_shell("sh", "sh -s", script), Configuration()).unchecked
+
+    assert f"lacks {programs}," in reason
+    assert f"install {packages} there" in reason
+    assert node.java_run_count == 0
+
+
+def test_timeout_of_flock_is_not_blamed_on_a_missing_program(node):
+    times_out = 'flock() { [ "$2" != 60 ] && command flock "$@"; }\n'
+    output = run_in_shell("sh", "sh -s", times_out + query_script(*node.configuration_query()))
+
+    assert judge_configuration(output, Configuration()).failures == (INCONCLUSIVE,)
+
+
+MISSING_CLASS = "check_unchecked the check failed: ClassNotFoundException kafka.server.KafkaConfig"
+OUT_OF_MEMORY = "check_unchecked the check failed: OutOfMemoryError Java heap space"
+
+
+@needs_root
+@pytest.mark.parametrize(
+    ("jar_mode", "java_mode", "java_line", "is_denied", "is_failure"),
+    [
+        pytest.param(0o640, 0o755, MISSING_CLASS, True, False, id="private jar"),
+        pytest.param(0o644, 0o750, "", True, False, id="private Java"),
+        pytest.param(0o640, 0o755, "", False, False, id="private jar that is not needed"),
+        pytest.param(0o640, 0o755, OUT_OF_MEMORY, False, True, id="unrelated failure"),
+        pytest.param(0o644, 0o755, MISSING_CLASS, False, True, id="broken installation"),
+    ],
+)
+def test_private_program_is_a_standing_limit_that_hides_no_failure(
+    jar_mode, java_mode, java_line, is_denied, is_failure
+):
+    with tempfile.TemporaryDirectory() as name:
+        directory = Path(name).resolve()
+        directory.chmod(0o755)
+        node = FakeNode(directory)
+        (directory / "lib").mkdir()
+        (directory / "libs/kafka_2.13-4.4.0.jar").touch(jar_mode)
+        write_script(node.java, f"cat > /dev/null; echo 'check_begun\n{java_line}\ncheck_finished'")
+        node.java.chmod(java_mode)
+        output = subprocess.check_output(
+            ["sh", "-s"],
+            input=query_script(*node.configuration_query()),
+            text=True,
+            user=OTHER_USER_ID,
+            group=OTHER_USER_ID,
+            extra_groups=[],
+            cwd="/",
+        )
+        node.stop()
+    result = judge_configuration(output, Configuration())
+
+    assert bool(result.denied) == is_denied
+    assert bool(result.failures) == is_failure
+    assert result.unchecked == result.failures
