@@ -125,7 +125,7 @@ setup(
         "console_scripts": ["kafka-rolling-restart = kafka_rolling_restart.__main__:run"]
     },
     classifiers=[
-        "Development Status :: 5 - Production/Stable",
+        "Development Status :: 4 - Beta",
         "Environment :: Console",
         "Intended Audience :: System Administrators",
         "License :: OSI Approved :: Apache Software License",

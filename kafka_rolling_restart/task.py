@@ -23,7 +23,7 @@ from kafka_rolling_restart.settings.paths import expanded
 from kafka_rolling_restart.text import describe, masked, shorten
 
 # the module that tasks for the older tool import
-SEED = "kafka_utils.kafka_rolling_restart.task"
+KAFKA_UTILS_TASK_MODULE = "kafka_utils.kafka_rolling_restart.task"
 FOR_KAFKA_UTILS = re.compile(r"^\s*(?:from|import) kafka_utils\b", re.MULTILINE)
 
 
@@ -138,20 +138,20 @@ def _alias_kafka_utils() -> None:
     if "kafka_utils" in sys.modules or importlib.util.find_spec("kafka_utils") is not None:
         return
     this = sys.modules[__name__]
-    parts = SEED.split(".")
+    parts = KAFKA_UTILS_TASK_MODULE.split(".")
     for depth in range(1, len(parts)):
         name = ".".join(parts[:depth])
         package = types.ModuleType(name)
         package.__path__ = []
         sys.modules[name] = package
-    sys.modules[SEED] = this
+    sys.modules[KAFKA_UTILS_TASK_MODULE] = this
 
 
 def _base_classes() -> tuple[tuple[type, ...], ...]:
     """Return the accepted base classes of each kind: those of this module, and those of the older
     tool, if it is installed."""
     try:
-        older = importlib.import_module(SEED)
+        older = importlib.import_module(KAFKA_UTILS_TASK_MODULE)
     except ImportError:
         return (PreStopTask,), (PostStopTask,), (PostStartTask,)
     return (
@@ -218,8 +218,9 @@ def _explain(error: BaseException) -> str:
         return text
     if str(error.name).partition(".")[0] == "kafka_utils":
         return (
-            f"{text}. Of kafka-utils, this tool provides only {SEED}, so replace that import. "
-            "Installing kafka-utils beside it would downgrade libraries that it needs"
+            f"{text}. Of kafka-utils, this tool provides only {KAFKA_UTILS_TASK_MODULE}, so "
+            "replace that import. Installing kafka-utils beside it would downgrade libraries that "
+            "it needs"
         )
     if isinstance(error, ModuleNotFoundError) and "." not in str(error.name):  # a whole library
         text += (

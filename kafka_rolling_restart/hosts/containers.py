@@ -215,7 +215,8 @@ class NodeContainer:
             if reason:
                 text = (
                     f"the restart may DELETE ITS DATA in {directory}: {reason}. A roll would wipe "
-                    "each node in turn. First move the directory to a named volume or a host "
+                    "each node in turn: if you confirm this plan at the prompt, the run continues "
+                    "after the loss. First move the directory to a named volume or a host "
                     "directory, or use commands that keep the container and its volumes"
                 )
                 yield Problem(text, code="stop-loses-data", is_urgent=True)

@@ -394,6 +394,7 @@ def _find_volatile_data(types: Mapping[str, str]) -> Iterator[Problem]:
     if directories := volatile_dirs(types):
         text = (
             f"--reboot may delete its data: {', '.join(directories)} is under /tmp or on tmpfs. "
-            "Move it to a persistent disk first, or restart without --reboot"
+            "If you confirm this plan at the prompt, the run continues after the loss. Move the "
+            "data to a persistent disk first, or restart without --reboot"
         )
         yield Problem(text, code="reboot-loses-data", is_urgent=True)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from kafka_rolling_restart.hosts.base import Readiness
-from kafka_rolling_restart.model.broker import Broker, MetricsReading, counted, name_ids, ranges
+from kafka_rolling_restart.model.broker import Broker, MetricsReading, counted, name_ids
 from kafka_rolling_restart.model.cluster_state import Quorum
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.verdict import Problem
@@ -123,8 +123,8 @@ def list_problems(
         brief = _brief(group)
         shown = group if len(group) <= MAX_LISTED else group[:1]
         listed += [(problem, str(broker), brief) for problem, broker in shown]
-        if others := [broker.id for _problem, broker in group[len(shown) :]]:
-            text = f"the same applies to {len(others)} more: broker {', '.join(ranges(others))}"
+        if others := [broker for _problem, broker in group[len(shown) :]]:
+            text = f"the same applies to {len(others)} more: {name_ids(others)}"
             listed.append((replace(group[0][0], text=text), "", brief))
     return listed
 

@@ -28,7 +28,7 @@ MAX_LOCKOUT_NAMES = 5
 MAX_SHORT_LINE_CHARS = 60
 # Version 1.5.0 stored this in place of a long list, even if it had not printed the list.
 UNLISTED_TOPICS = "the topics that the earlier run listed in its output"
-OLD_VOLUME = re.compile(r"[0-9a-f]{64}:/[^:]*")
+OLD_VOLUME = re.compile(r"[0-9a-f]{64}:/[^:`]*")
 
 
 @dataclass(frozen=True)

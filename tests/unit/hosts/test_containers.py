@@ -337,6 +337,7 @@ def test_a_unit_that_removes_the_container_before_its_start_gets_a_warning() -> 
     ]
     warnings = quadlet_host(commands=commands).preflight(jvm=None).warnings
     assert [warning.code for warning in warnings] == ["stop-loses-data"]
+    assert "the run continues after the loss" in warnings[0].text
 
 
 @pytest.mark.parametrize(

@@ -210,7 +210,7 @@ def test_plan_explains_why_each_node_is_included_or_left_out() -> None:
         "broker 2 (n2): will not be restarted: nothing changed since its process started"
         in unchanged_line
     )
-    assert f"the same applies to {MAX_LISTED + 1} more: broker 3-{MAX_LISTED + 3}" in summary_line
+    assert f"the same applies to {MAX_LISTED + 1} more: brokers 3-{MAX_LISTED + 3}" in summary_line
     assert [broker.id for broker in world.roll.plan] == [1]
 
 

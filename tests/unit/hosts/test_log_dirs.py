@@ -224,6 +224,7 @@ def test_volatile_directory_on_a_continued_line_gets_a_warning(broker):
     broker.write_properties("log.dirs=/data1/kafka,\\", "    /tmp/data2")
     warnings = {warning.code: warning.text for warning in preflight_for_reboot(broker).warnings}
     assert "/tmp/data2" in warnings["reboot-loses-data"]
+    assert "the run continues after the loss" in warnings["reboot-loses-data"]
 
 
 @pytest.mark.parametrize(

@@ -588,7 +588,7 @@ def test_widespread_problem_is_reported_once_and_a_rare_one_per_node() -> None:
 
     assert reported_problems == [
         ("ssh n1 (10.0.0.1): login refused", "login-refused", "broker 1 (n1)"),
-        ("the same applies to 998 more: broker 2-699, 701-1000", "login-refused", ""),
+        ("the same applies to 998 more: brokers 2-699, 701-1000", "login-refused", ""),
         (sudo_problem.text, "command-not-allowed", "broker 700 (n700)"),
     ]
 
