@@ -57,9 +57,15 @@ def describe_ignored_names(properties: Mapping[str, str], modules: Mapping[str, 
         "ssl.truststore.location": "CA_FILE",
         "ssl.keystore.location": "FILE_WITH_KEY_AND_CERTIFICATE",
     }
-    settings = dict.fromkeys(REPLACEMENTS[name][0] for name in names)
-    lines = " and ".join(f"`{setting}={values[setting]}`" for setting in settings)
+    settings = [REPLACEMENTS[name][0] for name in names]
+    if JAAS in settings and not mechanism:
+        settings.insert(0, "sasl.mechanism")
+    lines = []
+    for setting in dict.fromkeys(settings):
+        lines.append(f"`{setting}={values[setting]}`")
+        if setting.endswith(".location"):  # Kafka's own tools would assume JKS
+            lines.append(f"`{setting.removesuffix('.location')}.type=PEM`")
     return (
         f"it uses librdkafka's names ({', '.join(names)}), but the tool reads only those of "
-        f"Kafka's Java client. Write {lines}"
+        f"Kafka's Java client. Write {' and '.join(lines)}"
     )

@@ -46,7 +46,6 @@ from kafka_rolling_restart.rules.quorum import never_tolerates
 PROGRESS_INTERVAL_S = 5.0  # between two progress messages about the hosts
 REPEAT_PROGRESS_S = 30.0  # after which an unchanged count is reported again
 ELECTION_CHECK_TIMEOUT_S = 10.0  # for the request that tests the permission to elect leaders
-UNREACHED_CODES = ("ssh-unreachable", "no-metrics")  # another host name may solve these problems
 BOOT_ID_FILE = Path("/proc/sys/kernel/random/boot_id")
 
 
@@ -120,7 +119,7 @@ def _unreached_nodes(roll: Roll, findings: Mapping[int, Finding]) -> list[Broker
     return [
         roll.brokers[node_id]
         for node_id, finding in findings.items()
-        if any(problem.code in UNREACHED_CODES for problem in finding.problems)
+        if any(problem.code == "ssh-unreachable" for problem in finding.problems)
     ]
 
 

@@ -58,6 +58,7 @@ class _Attempts:
 
     refused: list[str] = field(default_factory=list)
     accepted: list[str] = field(default_factory=list)  # but the server required another factor
+    was_key_method_refused: bool = False
 
 
 class Credentials:
@@ -114,7 +115,7 @@ class Credentials:
             if attempts.accepted:
                 reasons = self._explain_missing_factor(target, attempts, allowed, is_last)
             else:
-                reasons = self._explain_refusal(transport, target, attempts.refused, allowed)
+                reasons = self._explain_refusal(transport, target, attempts, allowed)
             raise paramiko.AuthenticationException("; ".join(reasons))
 
     def _offers(self, target: Target, agent_keys: Sequence[Any]) -> list[Offer]:
@@ -209,7 +210,7 @@ class Credentials:
         elif not is_last:
             reasons.append("no password is sent to a jump host")
         elif not self._password:
-            reasons.append("to send a password, add --ask-ssh-password")
+            reasons.append("if the server asks for a password, add --ask-ssh-password")
         elif other_host := self._password.trial.refused_by:
             reasons.append(f"the password was not sent: {other_host} already rejected it")
         elif not password_methods & target.methods:
@@ -217,8 +218,9 @@ class Credentials:
         return reasons
 
     def _explain_refusal(
-        self, transport: Any, target: Target, refused: Sequence[str], allowed: Sequence[str]
+        self, transport: Any, target: Target, attempts: _Attempts, allowed: Sequence[str]
     ) -> list[str]:
+        refused = attempts.refused
         if not transport.is_active() and refused:
             return [
                 f"the server refused {', '.join(refused)}, then closed the connection (too many "
@@ -226,6 +228,8 @@ class Credentials:
             ]
         password = self._password
         tried = f"it refused {', '.join(refused)}" if refused else ""
+        if not tried and attempts.was_key_method_refused:
+            tried = "it does not accept a key as the first factor"
         if password and password.trial.refused_by and THE_PASSWORD not in refused:
             tried = (
                 f"{tried or 'no key was available'}, and the password was not sent: "
@@ -258,6 +262,7 @@ def _offer_keys(
                 attempts.accepted.append(offer.label)
                 return further_methods
         except paramiko.BadAuthenticationType as error:
+            attempts.was_key_method_refused = True
             return error.allowed_types
         except paramiko.AuthenticationException:
             attempts.refused.append(offer.label)

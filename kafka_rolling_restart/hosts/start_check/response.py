@@ -115,6 +115,7 @@ def _judge_unfinished(pairs: Pairs) -> Configuration:
     values = dict(pairs)
     limit = values.get("unchecked", PRIVATE_JAVA if "private_java" in values else "")
     if programs := [name for name in PACKAGES if ("lacks_program", name) in pairs]:
+        # The program only explains the result. A check that the script has skipped stays a note.
         return unchecked_because(_describe_missing(programs), is_failure=not limit)
     if limit and "lacks_access" in values:
         return Configuration(denied=(SETTINGS, LOG_DIRS), tls=NodeTls(unchecked=limit))

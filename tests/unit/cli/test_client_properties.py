@@ -379,6 +379,7 @@ USE_SASL_SSL = "security.protocol=SASL_SSL"
         ("security.protocol: 'TLS' is not one of PLAINTEXT, SSL,", ["security.protocol=TLS"]),
         ("security.protocol: '' is not one of PLAINTEXT, SSL,", ["security.protocol="]),
         ("did you mean sasl.mechanism?", [USE_SASL_SSL, "sasl.mechansim=PLAIN"]),
+        ("Write `sasl.mechanism=MECHANISM` and", [USE_SASL_SSL, "sasl.username=me"]),
         ("Write `sasl.mechanism=PLAIN`", [USE_SASL_SSL, "sasl.mechanisms=PLAIN"]),
         (
             "config.providers.a.class: it is missing. Use one of",
@@ -672,3 +673,4 @@ def test_librdkafka_names_are_only_a_warning_in_a_usable_file(tmp_path):
     (warning,) = access.warnings
     assert "(ssl.ca.location)" in warning
     assert "`ssl.truststore.location=" in warning
+    assert "`ssl.truststore.type=PEM`" in warning

@@ -324,6 +324,6 @@ def test_broker_that_does_not_fit_is_reported():
 def test_volume_with_backticks_is_not_read_from_the_marker(path, is_kept) -> None:
     """Anybody may have written the marker, and the steps show the volume to be pasted."""
     loss = DataLoss(emptied_partition="orders-0", old_volumes=(f"{'a' * 64}:{path}",))
-    (record,) = read(text_of([RecordedLoss(BROKER_2, at=NOON, by="bob", loss=loss)]))
+    (record,) = read(text_of([], losses=[RecordedLoss(BROKER_2, at=NOON, by="bob", loss=loss)]))
 
     assert bool(record.loss.old_volumes) == is_kept

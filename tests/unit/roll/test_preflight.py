@@ -319,7 +319,8 @@ def test_quiet_prints_a_failed_check_but_no_standing_limit(
     ("code", "other_listeners", "ending"),
     [
         ("ssh-unreachable", ("OUTSIDE",), "--listener OUTSIDE"),
-        ("no-metrics", ("A", "B"), "--listener A or --listener B"),
+        ("no-metrics", ("OUTSIDE",), "no broker was touched"),
+        ("ssh-unreachable", ("A", "B"), "--listener A or --listener B"),
         ("ssh-unreachable", (), "no broker was touched"),
         ("login-refused", ("OUTSIDE",), "no broker was touched"),
     ],

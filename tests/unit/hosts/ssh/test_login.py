@@ -531,7 +531,9 @@ def test_second_factor_without_prompts_succeeds(tmp_path: Path) -> None:
     host = make_target(keys=(write_key(tmp_path / "key"),))
 
     assert not login_error(PromptlessTransport(), host, WITH_PASSPHRASE)
-    assert login_error(CodePromptTransport(), host, WITH_PASSPHRASE)
+    assert "cannot enter a one-time code" in login_error(
+        CodePromptTransport(), host, WITH_PASSPHRASE
+    )
 
 
 class AcceptsKeyAsFirstFactor(FakeTransport):
@@ -563,3 +565,24 @@ def test_missing_second_factor_is_reported_with_the_accepted_key(
     assert message.startswith(f"it accepted {key}, but requires another factor")
     assert f"it allows {factor}" in message
     assert message.strip().endswith(ending)
+
+
+@pytest.mark.parametrize(
+    ("password", "beginning"),
+    [
+        ("", "it does not accept a key as the first factor; it allows password"),
+        (SECRET, "it accepted the password, but requires another factor"),
+    ],
+)
+def test_key_as_the_second_factor_is_not_reported_as_unavailable(tmp_path, password, beginning):
+    class RequiresPasswordAndThenKey(FakeTransport):
+        def auth_publickey(self, user: str, key: paramiko.PKey) -> list[str]:
+            raise paramiko.BadAuthenticationType("", [PASSWORD])
+
+        def auth_password(self, user: str, password: str, fallback: bool = True) -> list[str]:
+            return [PUBLIC_KEY]
+
+    host = make_target(keys=(write_key(tmp_path / "key"),))
+    passwords = Passwords(ssh=Secret(password) if password else None)
+
+    assert login_error(RequiresPasswordAndThenKey(), host, passwords).startswith(beginning)
