@@ -82,16 +82,16 @@ setup(
     python_requires=">=3.10",
     # We use private names of kafka-python, kazoo and paramiko. Test a release before allowing it.
     install_requires=[
-        "cryptography>=45",  # older releases report a missing passphrase as an invalid key
+        "cryptography>=45.0.1",  # before 45, a missing passphrase looks like an invalid key
         "Jinja2>=3.1",
         "kafka-python>=3.0.12,<3.1",
         "kazoo>=2.11,<2.12",
-        "paramiko>=3.4,<5.2",
+        "paramiko>=3.4.1,<5.2",
         "prometheus-client>=0.20",
-        "PyYAML>=6",
+        "PyYAML>=6.0.1",
         "requests>=2.32.2",
         "rich>=13",
-        "urllib3>=2",
+        "urllib3>=2.0.2",
     ],
     extras_require={
         "completion": ["argcomplete>=3"],

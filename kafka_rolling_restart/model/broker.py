@@ -86,7 +86,7 @@ class Broker:
     port: int = 0  # of its listener for Kafka's protocol, 0 if it is unknown
     is_broker: bool = True
     is_controller: bool = False
-    # With ZooKeeper: the names of its listeners that have another host, as --listener takes them.
+    # The names of its listeners that have another host, if --listener can choose one of them.
     other_listeners: tuple[str, ...] = field(default=(), compare=False)
 
     def __str__(self) -> str:
