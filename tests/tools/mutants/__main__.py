@@ -27,7 +27,7 @@ from tests.tools.mutants.selection import (
     harmless_names,
     mutations_below,
 )
-from tests.tools.mutants.trials import Trials
+from tests.tools.mutants.trials import Outcome, Trials
 
 # One JSON line per tested mutant: its name, and the test that killed it or null.
 RESULTS_FILE = ROOT / ".mutants"
@@ -46,7 +46,7 @@ class Mutants:
         self._mutations = mutations
         self._known_killers = known_killers
         self._limit_s = limit_s
-        self.survivor_count = 0
+        self.survivors: list[Outcome] = []
 
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
         if session.testsfailed or not session.items:
@@ -55,14 +55,31 @@ class Mutants:
         with ThreadPoolExecutor(2) as pool, RESULTS_FILE.open("a", buffering=1) as results:
             for test in trials.find_affected_tests(self._mutations, pool):
                 print(f"skipping a test that fails without any mutation: {test}", flush=True)
-            tests = pool.map(trials.find_killing_test, self._mutations)
-            for mutation, test in zip(self._mutations, tests, strict=True):
-                results.write(json.dumps([mutation.name, test]) + "\n")
-                if not test:
-                    self.survivor_count += 1
-                    details = f"line {mutation.line}, affects {trials.count_tests(mutation)} tests"
-                    print(f"{mutation.name}  [{details}]", flush=True)
+            outcomes = pool.map(trials.try_mutant, self._mutations)
+            for mutation, outcome in zip(self._mutations, outcomes, strict=True):
+                results.write(json.dumps([mutation.name, outcome.killer]) + "\n")
+                if not outcome.killer:
+                    self.survivors.append(outcome)
+                    print(describe_survivor(mutation, outcome), flush=True)
         return True
+
+
+def describe_survivor(mutation: Mutation, outcome: Outcome) -> str:
+    details = f"line {mutation.line}, affects {outcome.affected_count} tests"
+    if outcome.skipped_count:
+        details += f", OUT OF TIME: {outcome.skipped_count} not run"
+    return f"{mutation.name}  [{details}]"
+
+
+def summarize(survivors: Sequence[Outcome], tried_count: int, limit: int) -> str:
+    text = f"{len(survivors)} of {tried_count} mutants survived, and the limit is {limit}"
+    if not survivors:
+        return text
+    out_of_time_count = sum(1 for survivor in survivors if survivor.skipped_count)
+    return (
+        f"{text}. Of the survivors, {len(survivors) - out_of_time_count} passed all their tests, "
+        f"and {out_of_time_count} ran out of time (--seconds)"
+    )
 
 
 def parse() -> argparse.Namespace:
@@ -152,8 +169,8 @@ def main() -> int:
     if skipped_count := len(sample) - len(untested):
         print(f"{skipped_count} mutants were skipped because they were killed in an earlier run")
     limit = 0 if options.critical else max_survivors(len(sample))
-    print(f"{mutants.survivor_count} of {len(untested)} mutants survived, and the limit is {limit}")
-    return 1 if mutants.survivor_count > limit else 0
+    print(summarize(mutants.survivors, len(untested), limit))
+    return 1 if len(mutants.survivors) > limit else 0
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from dataclasses import dataclass
 from itertools import chain, groupby, zip_longest
 from pathlib import Path
 
@@ -23,6 +24,15 @@ from tests.tools.mutants.changes import Mutation, Probes, apply_mutation
 
 # A test that overruns by this much is treated as hung. No test's own timeout is this long.
 HANG_TIMEOUT_S = 30.0
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """The result of testing one mutant."""
+
+    killer: str | None  # None if the mutant survived
+    affected_count: int  # the tests that the mutation affects
+    skipped_count: int  # those of them that did not fit into the time budget
 
 
 def consume_in_fork(events: Iterator) -> list:
@@ -116,18 +126,24 @@ class Trials:
             if passes(item, next_item, limit_s=600):
                 yield item.nodeid, time.monotonic() - began_at, set(probes.hit)
 
-    def find_killing_test(self, mutation: Mutation) -> str | None:
+    def try_mutant(self, mutation: Mutation) -> Outcome:
+        """Run the affected tests that fit into the time budget, until one kills the mutant."""
+        affected = self._most_promising_first(mutation)
+        tests = list(self._within_limit(affected))
+        return Outcome(
+            killer=self._find_killing_test(mutation, tests),
+            affected_count=len(affected),
+            skipped_count=len(affected) - len(tests),
+        )
+
+    def _find_killing_test(self, mutation: Mutation, tests: Sequence[str]) -> str | None:
         """Return a test that fails twice with the mutation and passes without it, or None."""
-        tests = list(self._within_limit(self._most_promising_first(mutation)))
         while tests and (test := self._first_to_fail(mutation, tests, HANG_TIMEOUT_S / 3)):
             if self._first_to_fail(mutation, [test]) and not self._first_to_fail(None, [test]):
                 self._kill_counts[mutation.path, test] += 1
                 return test
             tests = tests[tests.index(test) + 1 :]
         return None
-
-    def count_tests(self, mutation: Mutation) -> int:
-        return len(self._tests[mutation.name])
 
     def _most_promising_first(self, mutation: Mutation) -> list[str]:
         def cost(test: str) -> float:
