@@ -21,6 +21,7 @@ from kafka_rolling_restart.restart.observe.evidence import (
     is_gone,
     is_missing,
     is_new,
+    lacks_only_metrics,
     left_cluster_but_process_runs,
     runs_as_before,
 )
@@ -317,10 +318,33 @@ def test_process_that_keeps_running_after_its_broker_left_is_detected(
         ),
         (replace(TIMED_OUT_READING, jvm=NEW_JVM), "its JVM is responding: timed out"),
         (TIMED_OUT_READING, "no metrics (timed out)"),
+        (
+            replace(TIMED_OUT_READING, jvm=NEW_JVM, shows_metrics=False),
+            "its process is running, and it is not responding to requests (timed out)",
+        ),
     ],
 )
 def test_evidence_text_describes_the_state_of_the_broker(reading, expected_text) -> None:
     assert str(make_evidence(MEMBER, reading, UNCHECKED)) == f"registered, {expected_text}"
+
+
+@pytest.mark.parametrize(
+    ("membership", "fields", "expected"),
+    [
+        pytest.param(MEMBER_AGAIN, {}, True, id="no response"),
+        pytest.param(MEMBER, {}, False, id="registration from before the stop"),
+        pytest.param(MEMBER_AGAIN, {"metrics": HEALTHY_METRICS}, False, id="metrics"),
+        pytest.param(MEMBER_AGAIN, {"recovery": LogRecovery(7, 9)}, False, id="log recovery"),
+        pytest.param(MEMBER_AGAIN, {"jvm": NEW_JVM}, False, id="the JVM responds"),
+        pytest.param(
+            MEMBER_AGAIN, {"jvm": NEW_JVM, "shows_process": False}, True, id="JVM seen by its host"
+        ),
+        pytest.param(MEMBER_AGAIN, {"shows_metrics": False}, False, id="no metrics source"),
+    ],
+)
+def test_silent_metrics_are_blamed_only_after_a_rejoin(membership, fields, expected) -> None:
+    evidence = make_evidence(membership, replace(TIMED_OUT_READING, **fields), EXITED)
+    assert lacks_only_metrics(evidence, before=BEFORE_STOP) is expected
 
 
 def test_evidence_text_omits_metrics_that_were_not_read() -> None:

@@ -12,6 +12,7 @@ from kafka_rolling_restart.model.cluster_state import (
 from kafka_rolling_restart.rules.out_of_sync import (
     accepted_now,
     blocked_by_down_brokers,
+    by_topic,
     describe,
     without_accepted,
     without_ignored,
@@ -169,3 +170,25 @@ def test_a_refusal_because_of_a_down_broker_names_an_option_that_helps(
     )
 
     assert expected_option in reason.text
+
+
+@pytest.mark.parametrize(
+    ("assigned", "is_blocked"),
+    [
+        pytest.param((1, 2, 9), True, id="under min ISR during the stop"),
+        pytest.param((1, 2, 3, 9), False, id="at min ISR during the stop"),
+        pytest.param((2, 3, 9), False, id="no replica is stopped"),
+    ],
+)
+def test_down_broker_blocks_a_stop_only_if_min_isr_needs_it(assigned, is_blocked):
+    replicas = Replicas(assigned, in_sync=assigned[:-1])
+    placement = Placement((Topic("orders", (replicas,), min_in_sync=2),))
+    reasons = blocked_by_down_brokers([1], down=frozenset([9]), placement=placement, margin=None)
+
+    assert bool(reasons) is is_blocked
+
+
+@pytest.mark.parametrize(("topics", "ending"), [("abcde", "e: 1"), ("abcdefg", "2 more topics")])
+def test_topics_beyond_the_first_five_are_counted(topics, ending):
+    partitions = [Partition(topic, 0, replicas=(1, 2), isr=(1,), leader=1) for topic in topics]
+    assert by_topic(partitions).endswith(ending)
