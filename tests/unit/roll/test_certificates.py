@@ -5,9 +5,15 @@ from dataclasses import replace
 
 import pytest
 
+from kafka_rolling_restart.hosts.base import Readiness
 from kafka_rolling_restart.hosts.start_check.listeners import needs_served
 from kafka_rolling_restart.hosts.start_check.response import Configuration
 from kafka_rolling_restart.model.tls import NodeTls, Store, TlsListener
+from kafka_rolling_restart.roll.certificates import (
+    report_earliest_expiry,
+    require_usable_stores,
+    require_valid_certificates,
+)
 from tests.simulation.world import World
 from tests.support.samples.certificates import CertificateAuthority, chain_of
 from tests.support.worlds.schedules import FOUR_BROKERS_IN_PAIRS
@@ -78,6 +84,7 @@ def test_certificates_installed_by_tasks_are_checked_after_the_first_batch(
         assert ids_with_problem == stopped_ids
         assert len(progress.left) == 4
         assert "[certificate-not-valid]" in world.output
+        assert "This also affects broker" in world.output
 
 
 @pytest.mark.parametrize("has_tasks", [True, False], ids=["after a restart", "before a stop"])
@@ -109,3 +116,27 @@ def test_certificate_that_has_become_invalid_since_the_preflight_prevents_the_st
 
     assert world.ending.code == "certificate-not-valid"
     assert world.stopped_ids == []
+
+
+def test_store_that_a_task_may_replace_is_not_judged_before_the_restart(tmp_path):
+    chain = chain_of(CertificateAuthority(tmp_path).issue("broker", days=100))
+    now = time.time()
+    world = TlsWorld(node_tls_with(chain, now), node_tls_with(chain, now + 101 * DAY_S))
+    unreadable = NodeTls(unchecked="no such file", may_change=True)
+    world.hosts[0]._start_check.result = Configuration(tls=unreadable)
+    roll = world.make_roll()
+
+    require_usable_stores(roll, roll.brokers[1])
+    require_valid_certificates(roll, [roll.brokers[1]])
+
+    assert world.console.errors == []
+
+
+def test_plan_reports_the_earliest_expiry(tmp_path):
+    tls = node_tls_with(chain_of(CertificateAuthority(tmp_path).issue("broker")), time.time())
+    world = TlsWorld(tls, tls)
+    roll = world.make_roll()
+
+    report_earliest_expiry(roll, {1: Readiness(), 2: Readiness(tls=tls)})
+
+    assert f"UTC: {roll.brokers[2]}, listener A" in world.output

@@ -6,11 +6,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from kafka_rolling_restart.model.tls import Chain, NodeTls, Store, TlsListener
 from kafka_rolling_restart.rules.certificates import (
     earliest_expiry,
+    find_certificate_changes,
     find_distrust,
     find_newly_invalid,
     find_newly_unchecked,
@@ -199,6 +201,10 @@ def test_a_certificate_that_cannot_be_parsed_is_unchecked() -> None:
     [
         ("kafka1.example", (), "Kafka1.example", True),
         ("kafka1.example", (), "kafka2.example", False),
+        ("kafka1.example", (), "kafka10.example", False),
+        ("kafka*-eu.example", (), "kafka1-eu.example", True),
+        ("kafka*-eu.example", (), "kafka1-us.example", False),
+        ("kafka*-eu.example", (), "proxy1-eu.example", False),
         ("*.example", (), "kafka1.example", True),
         ("*.example", (), "kafka1.eu.example", False),
         ("kafka1", ("127.0.0.1",), "127.0.0.1", True),
@@ -417,3 +423,174 @@ def test_certificate_that_is_itself_in_the_trust_store_needs_no_ca(ca):
     node = node_with_certificate(chain, trust_store=store, is_internal=True)
 
     assert distrusted_node_ids(node, node) == []
+
+
+def node_with_listener(name: str = "A", **fields: Any) -> NodeTls:
+    return NodeTls((TlsListener(name, **fields),))
+
+
+def trust_store(*certificates: bytes) -> Store:
+    return Store("the trust store", certificates=certificates)
+
+
+def test_certificate_is_valid_in_its_first_and_last_second(ca):
+    chain = issue_chain(ca)
+    certificate = x509.load_der_x509_certificate(chain[0])
+    start = certificate.not_valid_before_utc.timestamp()
+    end = certificate.not_valid_after_utc.timestamp()
+    tls = node_with_certificate(chain)
+
+    for now, expected_codes in (
+        (start - 1, Codes(problems=[INVALID])),
+        (start, Codes()),
+        (end - 30 * DAY_S, Codes(warnings=[AT_RISK])),
+        (end, Codes(warnings=[AT_RISK])),
+        (end + 1, Codes(problems=[INVALID])),
+    ):
+        assert verdict_codes(replace(tls, now=now)) == expected_codes
+    assert "expires on" in judge_node(replace(tls, now=end)).warnings[0].text
+
+
+@pytest.mark.parametrize(("ca_days", "subject"), [(95, "a CA"), (105, "the")])
+def test_warning_names_the_certificate_that_expires_first(tmp_path, ca_days, subject):
+    issuer = CertificateAuthority(tmp_path, days=ca_days)
+    tls = node_with_certificate(issue_chain(issuer, days=100) + chain_of(issuer.file))
+    (warning,) = judge_node(replace(tls, now=tls.now + 90 * DAY_S)).warnings
+
+    assert warning.text.startswith(f"listener A: {subject} certificate")
+
+
+@pytest.mark.parametrize(
+    "peer",
+    [
+        pytest.param(node_with_listener(), id="no trust store"),
+        pytest.param(node_with_listener(trust_store=trust_store()), id="unknown trust store"),
+        pytest.param(node_with_listener("B", trust_store=trust_store(b"ca")), id="other listener"),
+    ],
+)
+def test_pinned_expired_certificate_is_allowed_unless_a_peer_is_known_to_reject_it(ca, peer):
+    chain = issue_chain(ca, days=-1)
+    store = trust_store(*chain)
+    tls = node_with_certificate(chain, served=chain, trust_store=store, is_internal=True)
+    verdict = judge_node(tls, [peer])
+
+    assert verdict.problems == ()
+    assert "already serves it" in verdict.warnings[0].text
+
+
+@pytest.mark.parametrize(
+    ("is_too_large", "is_internal", "is_unchecked"),
+    [(True, True, True), (True, False, False), (False, True, False)],
+)
+def test_large_trust_store_is_unchecked_only_between_nodes(is_too_large, is_internal, is_unchecked):
+    store = Store("the trust store", is_too_large=is_too_large)
+    verdict = judge_node(node_with_listener(trust_store=store, is_internal=is_internal))
+
+    assert bool(verdict.unchecked) is is_unchecked
+    assert verdict.problems == ()
+
+
+def test_rejected_store_is_not_also_reported_as_unparsable():
+    assert judge_node(REJECTED).unchecked == ()
+
+
+@pytest.mark.parametrize(
+    ("after", "reason"),
+    [
+        (REJECTED, "no such file"),
+        (NO_KEY, "no authentication scheme"),
+        (replace(node_with_listener(), unchecked="timed out"), "timed out"),
+        (node_with_listener(), "no certificate that we can read"),
+    ],
+)
+def test_newly_unchecked_certificate_is_reported_with_its_cause(ca, after, reason):
+    assert reason in find_newly_unchecked(node_with_certificate(issue_chain(ca)), after)
+
+
+def test_node_that_serves_no_certificate_is_not_newly_unchecked(ca):
+    client = node_with_certificate(issue_chain(ca, days=-1), is_server=False)
+
+    assert find_newly_unchecked(client, client) == ""
+    assert find_newly_unchecked(NodeTls(), NodeTls(unchecked="timed out")) == ""
+
+
+def test_unknown_dynamic_settings_do_not_hide_why_a_failure_is_harmless():
+    tls = node_with_listener(handshake_failure="no key", excuse="It already fails today")
+    (warning,) = judge_node(without_overridden(tls, None)).warnings
+
+    assert warning.text.endswith("It already fails today")
+
+
+@pytest.mark.parametrize(
+    ("tls", "expected_codes"),
+    [(REJECTED, Codes(warnings=[BROKEN])), (NO_KEY, Codes(problems=[BROKEN]))],
+)
+def test_dynamic_trust_store_may_fix_a_rejection_but_not_a_missing_key(tls, expected_codes):
+    dynamic_settings = {"listener.name.a.ssl.truststore.location": "/other"}
+    assert verdict_codes(without_overridden(tls, dynamic_settings)) == expected_codes
+
+
+def test_plan_lists_a_certificate_only_if_it_is_known_to_change(ca, tmp_path):
+    old_chain = issue_chain(ca)
+    for served, stored, expected_notes in (
+        (old_chain, old_chain, []),
+        ((), old_chain, []),
+        (old_chain, (), []),
+        (old_chain, issue_chain(ca), [""]),
+        (old_chain, issue_chain(CertificateAuthority(tmp_path, "new")), ["from a new issuer"]),
+    ):
+        changes = find_certificate_changes(node_with_certificate(stored, served=served))
+        assert [change.note for change in changes] == expected_notes
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"rejection": "wrong usage", "is_internal": True, "requires_client_certificate": True},
+        {"handshake_failure": "no cipher suites in common", "advertised_host": "other"},
+    ],
+    ids=["rejection", "handshake"],
+)
+def test_failed_listener_with_a_valid_certificate_is_refused_without_more_warnings(ca, fields):
+    chain = chain_of(ca.issue("broker", usage=ExtendedKeyUsageOID.SERVER_AUTH))
+    assert verdict_codes(node_with_certificate(chain, **fields)) == Codes(problems=[BROKEN])
+
+
+@pytest.mark.parametrize(("store", "is_blamed"), [(None, True), (Store("the key store"), False)])
+def test_failed_handshake_is_blamed_on_the_key_store_only_if_it_is_missing(store, is_blamed):
+    (problem,) = judge_node(node_with_listener(key_store=store, handshake_failure="alert")).problems
+    assert ("no key store" in problem.text) is is_blamed
+
+
+@pytest.mark.parametrize(
+    ("usage", "is_internal", "peer_listener", "has_warning"),
+    [
+        pytest.param(ExtendedKeyUsageOID.SERVER_AUTH, True, "A", True, id="only for servers"),
+        pytest.param(None, True, "A", False, id="any usage"),
+        pytest.param(ExtendedKeyUsageOID.SERVER_AUTH, False, "A", False, id="client-facing"),
+        pytest.param(ExtendedKeyUsageOID.SERVER_AUTH, True, "B", False, id="other listener"),
+    ],
+)
+def test_peer_may_require_the_client_auth_usage(ca, usage, is_internal, peer_listener, has_warning):
+    tls = node_with_certificate(chain_of(ca.issue("broker", usage=usage)), is_internal=is_internal)
+    peer = node_with_listener(peer_listener, requires_client_certificate=True)
+
+    assert bool(judge_node(tls, [peer]).warnings) is has_warning
+
+
+@pytest.mark.parametrize("store", [None, trust_store(b"garbage")], ids=["none", "unparsable"])
+def test_peer_with_unknown_stores_neither_distrusts_nor_is_distrusted(ca, store):
+    peer = node_with_listener(trust_store=store, is_internal=True)
+    assert distrusted_node_ids(internal_node(issue_chain(ca), trusts=[ca]), peer) == []
+
+
+def test_distrust_warning_names_only_the_peers_that_verify_the_certificate(ca, tmp_path):
+    """No node trusts the certificate. Brokers connect to the controller, but not to each other."""
+    chain = issue_chain(CertificateAuthority(tmp_path, "other"))
+    controller = internal_node(chain, trusts=[ca], requires_client_certificate=True)
+    broker = internal_node(chain, trusts=[ca], requires_client_certificate=True, is_server=False)
+
+    warnings = find_distrust({1: broker, 2: broker, 9: controller})
+
+    assert "trust store of node 9, so" in warnings[1][0].text
+    assert "trust store of nodes 1, 2, so" in warnings[9][0].text
