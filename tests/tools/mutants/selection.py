@@ -20,12 +20,19 @@ CRITICAL_PATHS = (
     "rules/liveness.py",
     "rules/offsets.py",
     "rules/hazards.py",
+    "rules/out_of_sync.py",
+    "rules/certificates.py",
     "roll/gate",
+    "roll/certificates.py",
+    "cluster/watch.py",
+    "cluster/grace.py",
+    "cluster/out_of_sync.py",
     "cluster/streak.py",
     "cluster/gate_checks.py",
     "cluster/before_stop.py",
     "restart/stop.py",
     "restart/start.py",
+    "restart/observe/evidence.py",
 )
 SAMPLED_PATHS = ("cluster", "roll", "rules", "restart", "registry", "hosts")
 

@@ -192,3 +192,12 @@ def test_down_broker_blocks_a_stop_only_if_min_isr_needs_it(assigned, is_blocked
 def test_topics_beyond_the_first_five_are_counted(topics, ending):
     partitions = [Partition(topic, 0, replicas=(1, 2), isr=(1,), leader=1) for topic in topics]
     assert by_topic(partitions).endswith(ending)
+
+
+def test_down_broker_is_not_blamed_once_its_replica_is_treated_as_removed():
+    """A replica was moving from broker 2 to broker 9, which is down. With --allow-downtime, the
+    accepted replica on broker 9 is marked as being removed too."""
+    replicas = Replicas(assigned=(1, 2, 9), in_sync=(1, 2), removing=(2, 9), adding=(9,))
+    placement = Placement((Topic("orders", (replicas,), min_in_sync=1),))
+
+    assert blocked_by_down_brokers([1], down=frozenset([9]), placement=placement, margin=None) == []
