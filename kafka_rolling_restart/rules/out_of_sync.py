@@ -110,7 +110,8 @@ def without_accepted(
     def remaining(name: str, replicas: Replicas) -> Replicas:
         if name not in accepted or len(replicas.in_sync) < 2:
             return replicas
-        lost = accepted[name].difference(replicas.in_sync).difference(members)
+        still_assigned = accepted[name].intersection(replicas.assigned)
+        lost = still_assigned.difference(replicas.in_sync).difference(members)
         return replicas._replace(removing=tuple(sorted(lost.union(replicas.removing))))
 
     topics = [

@@ -9,6 +9,7 @@ from kafka_rolling_restart.model.cluster_state import (
     Replicas,
     Topic,
 )
+from kafka_rolling_restart.rules.availability import blocking_partitions
 from kafka_rolling_restart.rules.out_of_sync import (
     accepted_now,
     blocked_by_down_brokers,
@@ -201,3 +202,14 @@ def test_down_broker_is_not_blamed_once_its_replica_is_treated_as_removed():
     placement = Placement((Topic("orders", (replicas,), min_in_sync=1),))
 
     assert blocked_by_down_brokers([1], down=frozenset([9]), placement=placement, margin=None) == []
+
+
+@pytest.mark.parametrize(
+    ("assigned", "min_isr", "is_blocked"), [((1, 2, 3), 2, True), ((1, 2), 1, False)]
+)
+def test_accepted_replica_is_not_discounted_after_it_was_reassigned(assigned, min_isr, is_blocked):
+    """The run accepted a replica on the removed broker 9, which the partition no longer has."""
+    placement = Placement((Topic("orders", (Replicas(assigned, in_sync=(1, 2)),), min_isr),))
+    adjusted = without_accepted(placement, {"orders-0": frozenset([9])}, members=[1, 2, 3])
+
+    assert bool(blocking_partitions([1], adjusted)) == is_blocked
