@@ -95,9 +95,12 @@ SHELLS = [
 
 def run_query(shell: str, name: str, *arguments: object, path: str = "") -> str:
     """Run a look.sh query on this machine. ``path`` is prepended to PATH."""
-    # The start check would inspect each Java that happens to be installed here.
-    script = query_script(name, *arguments).replace(" /usr/lib/jvm/*/bin/java /opt/*/bin/java", "")
-    return run_in_shell(shell, f"sh -s {name}", script, path)
+    return run_in_shell(shell, f"sh -s {name}", isolated_script(name, *arguments), path)
+
+
+def isolated_script(name: str, *arguments: object) -> str:
+    """Return the script of a query that ignores each Java that happens to be installed here."""
+    return query_script(name, *arguments).replace(" /usr/lib/jvm/*/bin/java /opt/*/bin/java", "")
 
 
 def read_settings(text: str, arguments: Sequence[str] = ()) -> str:

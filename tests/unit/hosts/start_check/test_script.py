@@ -31,7 +31,7 @@ from kafka_rolling_restart.hosts.start_check.response import (
 )
 from tests.lab.host_scripts.process import alive
 from tests.support.local.node_process import node_process
-from tests.support.local.query_script import run_in_shell, run_query
+from tests.support.local.query_script import isolated_script, run_in_shell, run_query
 
 NOBODY_ID = 65534
 CONFIG_ERROR = "Invalid value two for configuration min.insync.replicas: Not a number of type INT"
@@ -136,7 +136,7 @@ def test_login_that_cannot_switch_user_runs_only_root_owned_programs() -> None:
         )
         (directory / "lib").mkdir()
         node.java.write_text(PRINT_ARGUMENTS_SCRIPT)
-        script = query_script(*node.configuration_query(start_program="service"))
+        script = isolated_script(*node.configuration_query(start_program="service"))
 
         def check_as_other_user(libs_mode: int) -> str:
             (directory / "libs").chmod(libs_mode)
@@ -169,7 +169,7 @@ def test_jar_stays_in_a_private_directory_until_java_exits(node: FakeNode) -> No
 def test_check_that_times_out_leaves_no_process_and_no_directory(node: FakeNode) -> None:
     print_pid_and_directory_then_hang = 'echo "check_ran $$ ${jar%/*}"; exec sleep 20'
     write_script(node.java, FIND_CHECK_JAR + print_pid_and_directory_then_hang)
-    query = query_script(*node.configuration_query())
+    query = isolated_script(*node.configuration_query())
     assert "JAVA_LIMIT_S=55" in query
 
     query = query.replace("JAVA_LIMIT_S=55", "JAVA_LIMIT_S=1")
@@ -370,7 +370,7 @@ def test_start_script_may_prepare_a_new_directory(node: FakeNode, unit: str) -> 
     script = node.directory / "prepare.sh"
     write_script(node.directory / "bin/systemctl", f"echo '{unit.format(script=script)}'")
     start_program = "java" if unit else script
-    query = query_script(*node.configuration_query(start_program, unit="kafka"))
+    query = isolated_script(*node.configuration_query(start_program, unit="kafka"))
 
     for text, needs_format in (("true", True), ("kafka-storage.sh format -g", False)):
         write_script(script, text)
@@ -577,7 +577,7 @@ BUSYBOX = {
     ids=["no flock", "BusyBox's readlink", "only BusyBox"],
 )
 def test_missing_program_is_named_with_its_package(node, definitions, programs, packages):
-    script = "\n".join([*definitions, query_script(*node.configuration_query())])
+    script = "\n".join([*definitions, isolated_script(*node.configuration_query())])
     (reason,) = judge_configuration(run_in_shell("sh", "sh -s", script), Configuration()).unchecked
 
     assert f"lacks {programs}," in reason
@@ -587,7 +587,7 @@ def test_missing_program_is_named_with_its_package(node, definitions, programs, 
 
 def test_timeout_of_flock_is_not_blamed_on_a_missing_program(node):
     times_out = 'flock() { [ "$2" != 60 ] && command flock "$@"; }\n'
-    output = run_in_shell("sh", "sh -s", times_out + query_script(*node.configuration_query()))
+    output = run_in_shell("sh", "sh -s", times_out + isolated_script(*node.configuration_query()))
 
     assert judge_configuration(output, Configuration()).failures == (INCONCLUSIVE,)
 
@@ -620,7 +620,7 @@ def test_private_program_is_a_standing_limit_that_hides_no_failure(
         node.java.chmod(java_mode)
         output = subprocess.check_output(
             ["sh", "-s"],
-            input=query_script(*node.configuration_query()),
+            input=isolated_script(*node.configuration_query()),
             text=True,
             user=OTHER_USER_ID,
             group=OTHER_USER_ID,
