@@ -32,7 +32,7 @@ from tests.tools.mutants.trials import Outcome, Trials
 # One JSON line per tested mutant: its name, and the test that killed it or null.
 RESULTS_FILE = ROOT / ".mutants"
 SAMPLE_LIMIT_S = 120  # a survivor in the main loop would otherwise run nearly every test
-# The measurement in contributing.rst. Replace it only with a sample that no test was written for.
+# The baseline in contributing.rst. Replace it only with a sample that no test was written for.
 MEASURED_SURVIVORS = 28
 MEASURED_MUTANTS = 200
 
@@ -94,7 +94,7 @@ def parse() -> argparse.Namespace:
     add(
         "--critical",
         action="store_true",
-        help="try every mutant of the code that decides to stop a broker, or of each PATH, and "
+        help="try every mutant of the files in CRITICAL_PATHS, or of each PATH, and "
         f"fail on any survivor that {HARMLESS_FILE.name} does not list",
     )
     add("--count", type=int, default=200, help="the number of mutants, or 0 for all (default: 200)")
