@@ -170,3 +170,5 @@ class Placement:
     topics: tuple[Topic, ...] = ()
     reassigned: int = 0  # partitions that a reassignment is moving
     unknown: str = ""  # why some min.insync.replicas, or the reassignments, are not known
+    # the topics whose min.insync.replicas is each broker's: neither they nor the cluster set one
+    inheriting_min_isr: frozenset[str] = frozenset()

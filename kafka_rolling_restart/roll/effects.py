@@ -9,6 +9,7 @@ from kafka_rolling_restart.model.broker import (
     MetricsReading,
     counted,
 )
+from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.cluster_state import Placement, Quorum
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.items import Brief
@@ -16,11 +17,19 @@ from kafka_rolling_restart.roll import pauses
 from kafka_rolling_restart.roll.plan import describe_batches, plan_batches
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.throttles import describe_leftover_throttles
-from kafka_rolling_restart.rules.availability import topic_impact
+from kafka_rolling_restart.rules.availability import (
+    IMPACT_UNKNOWN,
+    topic_impact,
+    why_impact_is_unknown,
+)
 from kafka_rolling_restart.rules.batches import PredictedBatches
 from kafka_rolling_restart.rules.out_of_sync import unknown_names
+from kafka_rolling_restart.rules.raised_min_isr import (
+    find_harm_during_restarts,
+    find_permanent_harm,
+    find_raised_min_isr,
+)
 
-IMPACT_UNKNOWN = "availability-unknown"
 NO_CONNECTION = "the tool cannot connect to the brokers"
 
 
@@ -75,7 +84,12 @@ def report_topic_impact(roll: Roll, placement: Placement | str) -> list[Problem]
     --require-availability, return this as problems instead."""
     if not any(node.is_broker for node in roll.plan):
         return []
-    problems = _topic_impact(roll, placement)
+    problems = []
+    if isinstance(placement, Placement):
+        problems += topic_impact(placement, roll.plan)
+        problems += _report_raised_min_isr(roll, placement)
+    if unknown := why_impact_is_unknown(placement):
+        problems.append(unknown)
     if roll.availability.margin and placement == NO_CONNECTION:
         text = f"--isr-margin has no effect in this run: {NO_CONNECTION}"
         roll.report.warn(text, code=IMPACT_UNKNOWN)
@@ -92,8 +106,29 @@ def report_topic_impact(roll: Roll, placement: Placement | str) -> list[Problem]
         if problem.code == IMPACT_UNKNOWN:  # the last check before each stop uses what is known
             roll.report.say(f"NOTE: {problem.text}", code=IMPACT_UNKNOWN)
         else:
-            roll.report.warn(problem.text, code=problem.code)
+            roll.report.warn(problem.text, code=problem.code, is_urgent=problem.is_urgent)
     return []
+
+
+def _report_raised_min_isr(roll: Roll, placement: Placement) -> list[Problem]:
+    """Return the harm that a higher min.insync.replicas in the properties files will do. Harm that
+    only a later roll can cause is reported at once, because it is no reason to refuse this one."""
+    changes = [
+        find_raised_min_isr(running, upcoming)
+        for node_id, upcoming in roll.planned_settings.items()
+        if isinstance(running := roll.running_settings[node_id], RunningSettings)
+    ]
+    broker_ids = [node.id for node in roll.plan if node.is_broker]
+    problems = []
+    for change in dict.fromkeys(filter(None, changes)):
+        if harm := find_permanent_harm(change, placement, broker_ids):
+            problems.append(harm)
+        if harm := find_harm_during_restarts(change, placement, broker_ids):
+            if len(broker_ids) > 1:
+                problems.append(harm)
+            else:
+                roll.report.warn(harm.text, code=harm.code, is_urgent=True)
+    return problems
 
 
 def _report_throttles(roll: Roll, placement: Placement) -> None:
@@ -121,21 +156,6 @@ def _report_batches(roll: Roll, expected: PredictedBatches) -> None:
     pauses.report_idle_canary(roll)
     for warning in warnings:
         roll.report.warn(warning.text, code=warning.code)
-
-
-def _topic_impact(roll: Roll, placement: Placement | str) -> list[Problem]:
-    """Return the effect of the restarts on topics as problems, or why it is unknown."""
-    if isinstance(placement, str):
-        text = f"cannot check whether topics stay available during restarts: {placement}"
-        return [Problem(text, code=IMPACT_UNKNOWN)]
-    problems = topic_impact(placement, roll.plan)
-    if placement.unknown:
-        text = (
-            f"cannot fully check whether topics stay available: {placement.unknown}. If "
-            "min.insync.replicas is unknown, all replicas but one must be in sync after a stop"
-        )
-        problems.append(Problem(text, code=IMPACT_UNKNOWN))
-    return problems
 
 
 def _partitions_problem(

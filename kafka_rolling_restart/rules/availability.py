@@ -17,6 +17,8 @@ from kafka_rolling_restart.model.cluster_state import Placement, Replicas, Topic
 from kafka_rolling_restart.model.verdict import Problem, Reason, some
 from kafka_rolling_restart.text import quoted
 
+IMPACT_UNKNOWN = "availability-unknown"
+
 
 class Limit(NamedTuple):
     """How many brokers of a group may be stopped together."""
@@ -156,6 +158,21 @@ def _will_lose_replica(replicas: Replicas, stopped: set[int]) -> bool:
     return not stopped.isdisjoint(replicas.staying + replicas.in_sync)
 
 
+def why_impact_is_unknown(placement: Placement | str) -> Problem | None:
+    """Return what keeps `topic_impact` from judging all topics. In place of a placement, this takes
+    the reason why it is unknown."""
+    if isinstance(placement, str):
+        text = f"cannot check whether topics stay available during restarts: {placement}"
+    elif placement.unknown:
+        text = (
+            f"cannot fully check whether topics stay available: {placement.unknown}. If "
+            "min.insync.replicas is unknown, all replicas but one must be in sync after a stop"
+        )
+    else:
+        return None
+    return Problem(text, code=IMPACT_UNKNOWN)
+
+
 def topic_impact(placement: Placement, plan: Collection[Broker]) -> list[Problem]:
     """Return which topics suffer from a restart of these brokers in any order."""
     stopped = {broker.id for broker in plan}
@@ -188,9 +205,16 @@ def topic_impact(placement: Placement, plan: Collection[Broker]) -> list[Problem
             "down, and consumers will get no new messages (Kafka 3.7 and later), because they have "
             "no more replicas than min.insync.replicas: "
             f"{some(', ', [topic_name for topic_name, _ in refusing], 'topics')}. To prevent this, "
-            "add replicas with `kafka-reassign-partitions.sh`, or lower min ISR: "
-            "`kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type topics "
-            f"--entity-name {quoted(name)} --add-config min.insync.replicas={highest_minimum}`"
+            f"{how_to_keep_writes(name, highest_minimum)}"
         )
         problems.append(Problem(text, code="writes-refused"))
     return problems
+
+
+def how_to_keep_writes(topic_name: str, min_in_sync: int) -> str:
+    """Return the advice for topics with too few replicas, with one of them as the example."""
+    return (
+        "add replicas with `kafka-reassign-partitions.sh`, or lower min ISR: "
+        "`kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type topics "
+        f"--entity-name {quoted(topic_name)} --add-config min.insync.replicas={min_in_sync}`"
+    )

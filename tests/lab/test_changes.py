@@ -94,3 +94,49 @@ class TestEdits:
             "num.partitions": "no effect",
         }
         assert len(re.findall(r"on brokers 1-3: .*\[setting-changes\]", result.output)) == 6
+
+
+def warnings_about_min_isr_3(lab):
+    """Return what a quiet dry run prints if the files raise min.insync.replicas from 2 to 3."""
+    with lab.admin() as admin:
+        topics = {
+            "two-replicas": {"replication_factor": 2, "configs": {}},
+            "own-value": {"replication_factor": 2, "configs": {"min.insync.replicas": "1"}},
+        }
+        admin.create_topics({name: {"num_partitions": 3, **topics[name]} for name in topics})
+    lab.wait_healthy()
+    for host in lab.hosts:
+        host.service.reads_configuration = True
+    assert lab.run(*ARGUMENTS, "--dry-run", "--quiet").output == ""
+
+    for host in lab.hosts:
+        properties(host).write_text(f"{properties(host).read_text()}min.insync.replicas=3\n")
+    result = lab.run(*ARGUMENTS, "--dry-run", "--quiet")
+    print(result.output)
+    assert result.exit_code == 0
+    assert "own-value" not in result.output
+    return result.output.splitlines()
+
+
+@on_labs("lab", {"version": "2.8"})
+def test_higher_min_isr_blocks_a_topic_with_fewer_replicas_for_good(lab, lab_cache):
+    lab_cache.discard_after_test()
+    permanent, during_restarts = warnings_about_min_isr_3(lab)
+
+    assert "PERMANENTLY" in permanent
+    assert ": two-replicas. " in permanent
+    assert ": lab. " in during_restarts
+
+
+@pytest.mark.parametrize(
+    ("kraft_lab", "warning_count"),
+    [({"version": "3.9", "controllers": 1}, 1), ({"version": "4.1", "controllers": 1}, 0)],
+    ids=["3.9", "4.1, whose cluster-wide value overrides the file"],
+    indirect=["kraft_lab"],
+)
+def test_higher_min_isr_blocks_writes_only_during_restarts(kraft_lab, lab_cache, warning_count):
+    lab_cache.discard_after_test()
+    warnings = warnings_about_min_isr_3(kraft_lab)
+
+    assert len(warnings) == warning_count
+    assert all("while another broker is down" in warning for warning in warnings)

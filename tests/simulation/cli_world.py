@@ -80,6 +80,7 @@ class CliWorld(World):
     arguments: tuple[str, ...] = ()
     setup: Setup
     racks = 3
+    is_quiet = False  # as with --quiet
 
     def __init__(self, schedule: Schedule) -> None:
         super().__init__(
@@ -138,7 +139,7 @@ class CliWorld(World):
         # The preflight also checks the cluster, so record it as a health check.
         self.checks.append((self.command_started_at, self.command_started_at))
         self.console = CapturedOutput()
-        self.report = Report(self.console, clock=self.clock)
+        self.report = Report(self.console, quiet=self.is_quiet, clock=self.clock)
         self.report.file = self.report_file  # type: ignore[assignment]
         self.signals = Signals(self.report.signal, self.clock)
         self.setup = setup = self._setup([*BASE_ARGUMENTS, *self.arguments])

@@ -28,6 +28,7 @@ from kafka_rolling_restart.registry.kafka.client import (
     KafkaClient,
     KafkaUnavailable,
     Metadata,
+    Minimums,
     Reassignment,
     first_response,
 )
@@ -352,22 +353,24 @@ class Brokers:
         agreed = _merge_topics(answer.topics for answer in answers)
         topics = correct([_with_reassignments(topic, moving) for topic in agreed])
         wanted = [topic.name for topic in topics if _needs_minimum(topic, stopping)]
-        minimums, unknown = self._minimums(sources[0], wanted, stopping or (), until)
+        minimums = self._minimums(sources[0], wanted, stopping or (), until)
+        by_topic = minimums.by_topic
         return Placement(
-            tuple(topic._replace(min_in_sync=minimums.get(topic.name)) for topic in topics),
+            tuple(topic._replace(min_in_sync=by_topic.get(topic.name)) for topic in topics),
             reassigned=len(moving),
-            unknown="; ".join(filter(None, [unknown, denied])),
+            unknown="; ".join(filter(None, [minimums.unknown, denied])),
+            inheriting_min_isr=minimums.of_broker,
         )
 
     def _minimums(
         self, source: int, topics: Sequence[str], stopping: Collection[int], until: float
-    ) -> tuple[Mapping[str, int], str]:
+    ) -> Minimums:
         """Return min.insync.replicas of these topics, and why some are not known."""
         if not topics:
-            return {}, ""
+            return Minimums({})
         minimums = self.client.minimums(self.addresses[source], topics, self.remaining(until))
         if not minimums.of_broker:
-            return minimums.by_topic, minimums.unknown
+            return minimums
         # Kafka applies the value of the partition's leader, and any replica may lead after a stop.
         # If a run changes the properties files, restarted brokers have another value than the
         # others. So ask the brokers restarted last and up to 16 others, not hundreds.
@@ -382,7 +385,8 @@ class Brokers:
         }
         own = self.clock.in_parallel(calls, limit=limit + GRACE_S).values()
         highest = max([minimums.by_topic[topic], *own])
-        return {**minimums.by_topic, **dict.fromkeys(minimums.of_broker, highest)}, minimums.unknown
+        inherited = dict.fromkeys(minimums.of_broker, highest)
+        return minimums._replace(by_topic={**minimums.by_topic, **inherited})
 
     def _own_minimum(self, broker_id: int, topic: str, limit: float) -> int:
         try:

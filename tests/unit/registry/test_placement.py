@@ -90,6 +90,11 @@ def test_failed_reassignment_request_is_an_error_only_with_kraft(kafka: FakeClus
     assert "returned error REQUEST_TIMED_OUT" in kraft_brokers.state().unknown
 
 
+def test_placement_lists_the_topics_that_inherit_min_isr(kafka: FakeCluster) -> None:
+    kafka.set_state(min_isr={"clicks": 1, "views": 1}, inherits_min_isr={"views"})
+    assert read_placement(kafka).inheriting_min_isr == {"views"}
+
+
 def test_min_isr_is_read_only_for_topics_where_it_matters(kafka: FakeCluster) -> None:
     """Topic "whole" is in sync, "behind" has a lagging replica, and "moves" is being reassigned.
     The expected min ISRs are in that order, with None for one that was not read."""
