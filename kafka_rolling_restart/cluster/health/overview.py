@@ -15,7 +15,7 @@ from kafka_rolling_restart.model.broker import Broker, ranges
 from kafka_rolling_restart.model.cluster_state import ClusterState, Placement
 from kafka_rolling_restart.model.inspection import Inspection
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
-from kafka_rolling_restart.rules.availability import topic_impact
+from kafka_rolling_restart.rules.availability import topic_impact, why_impact_is_unknown
 
 OVERVIEW_S = 10.0
 OVERVIEW_IF_UNHEALTHY_S = 1.5  # it decides nothing then, and may be waiting for a dead broker
@@ -70,16 +70,21 @@ def inspect(checker: Checker, verdict: Verdict, ids: Sequence[int], clock: Clock
     reasons = reasons or gate_checks.reasons_not_to_stop(
         gate_checks.Probe(watch=watch, clock=clock, batch=batch)
     )
-    harmed = topic_impact(placement, batch) if placement and not reasons else []
+    harmed = topic_impact(placement, batch) if placement else []
     if not is_healthy:
         return replace(inspection, is_stop_harmless=bool(placement) and not reasons and not harmed)
-    return replace(inspection, reasons_not_to_stop=tuple(reasons), harmed_topics=tuple(harmed))
+    if reasons:
+        return replace(inspection, reasons_not_to_stop=tuple(reasons))
+    unknown = why_impact_is_unknown(placement or "the replica placement is unknown")
+    if unknown and any(node.is_broker for node in batch):
+        inspection = replace(inspection, warnings=(unknown,))
+    return replace(inspection, reasons_not_to_stop=(), harmed_topics=tuple(harmed))
 
 
 def _waits_only_for(ids: Sequence[int], verdict: Verdict, watch: ClusterWatch) -> bool:
     """Return whether the only problem is that one broker, the one in ``ids``, has replicas out of
     sync. A roll restarts such a broker first."""
-    if len(ids) != 1 or ids[0] not in watch.expected:
+    if len(ids) != 1:
         return False
     if any(reason.code not in PARTITION_CODES for reason in verdict.reasons):
         return False

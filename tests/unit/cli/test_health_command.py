@@ -13,8 +13,9 @@ from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.cli.health import inspect_cluster, run_health
 from kafka_rolling_restart.cli.setup import Setup, make_setup
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.errors import ExitStatus, UsageError
+from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable, UsageError
 from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.cluster_state import Replicas, Topic
 from kafka_rolling_restart.model.membership import ListenerStatus
 from kafka_rolling_restart.output import health
 from kafka_rolling_restart.output.report import Report
@@ -349,6 +350,62 @@ def test_require_availability_forbids_a_stop_if_availability_is_unknown() -> Non
     assert codes(report["stop"]["reasons"]) == ["availability-unknown"]
 
 
+def raise_unavailable(*_args: Any) -> None:
+    raise RegistryUnavailable("timed out")
+
+
+def world_with_placement(change, world=None) -> World:
+    """Return a cluster whose placement is passed through ``change``."""
+    world = world or make_world()
+    placement = world.registry.placement
+    world.registry.placement = lambda *args: change(placement(*args))
+    return world
+
+
+def without_min_isr(placement):
+    topics = tuple(topic._replace(min_in_sync=None) for topic in placement.topics)
+    return replace(placement, topics=topics, unknown="no ACL")
+
+
+@pytest.mark.parametrize(
+    ("change", "options", "warnings"),
+    [
+        pytest.param(without_min_isr, "1", ["availability-unknown"], id="no min ISR"),
+        pytest.param(without_min_isr, "1,5", ["availability-unknown"], id="with a controller"),
+        pytest.param(lambda _placement: None, "1", ["availability-unknown"], id="no placement"),
+        pytest.param(without_min_isr, "5 --require-availability", [], id="only a controller"),
+        pytest.param(lambda placement: placement, "1 --require-availability", [], id="known"),
+    ],
+)
+def test_allowed_stop_says_if_availability_is_unknown(change, options, warnings):
+    world = world_with_placement(change)
+    report = health_report(world, "--health", "--broker-ids", *options.split())
+
+    assert report["stop"]["allowed"]
+    assert codes(report["warnings"]) == warnings
+
+
+@pytest.mark.parametrize(
+    ("change", "options"),
+    [(lambda _placement: None, "1"), (without_min_isr, "1,5")],
+    ids=["no placement", "with a controller"],
+)
+def test_require_availability_needs_all_facts_about_any_broker(change, options):
+    world = world_with_placement(change)
+    report = health_report(world, "--health", "--require-availability", "--broker-ids", options)
+
+    assert codes(report["stop"]["reasons"]) == ["availability-unknown"]
+
+
+def test_no_stop_is_allowed_if_the_lock_cannot_be_read() -> None:
+    world = make_world()
+    world.registry.lock_holder = raise_unavailable
+    report = health_report(world, "--health", "--broker-ids", "1")
+
+    assert report["roll"]["running"] is None
+    assert codes(report["stop"]["reasons"]) == ["not-safe-to-stop"]
+
+
 @dataclass(frozen=True)
 class LeaderlessPartition(BackgroundPartition):
     def isr(self, in_sync):
@@ -437,6 +494,108 @@ def test_offline_replicas_are_named_and_their_broker_can_be_stopped(broker_id, i
 
     assert report["offline_replicas"] == [{"broker": 3, "partitions": ["orders-0"]}]
     assert (report["status"], report["stop"]["harmless"]) == (ExitStatus.REFUSED, is_harmless)
+
+
+FAILED_DISK = PartitionOnFailedDisk("orders", assigned=(1, 2, 3), out_of_sync=(3,))
+
+
+def is_called_harmless(world, broker_id=3, **options):
+    report = health_report(world, "--health", "--broker-ids", str(broker_id), **options)
+    assert report["status"] == ExitStatus.REFUSED
+    return report["stop"]["harmless"]
+
+
+def with_single_replica_on_3(placement):
+    topic = Topic("alone", (Replicas(assigned=(3,), in_sync=(3,)),), min_in_sync=1)
+    return replace(placement, topics=(*placement.topics, topic))
+
+
+@pytest.mark.parametrize("change", [lambda _placement: None, with_single_replica_on_3])
+def test_stop_is_not_harmless_if_it_may_take_a_topic_offline(change):
+    world = world_with_partitions(lambda _elapsed_s: [FAILED_DISK])
+    assert not is_called_harmless(world_with_placement(change, world))
+
+
+def test_stop_is_not_harmless_during_a_roll():
+    world = world_with_partitions(lambda _elapsed_s: [FAILED_DISK])
+    world.registry.lock_holder = lambda: "another run"
+    assert not is_called_harmless(world)
+
+
+def test_stop_is_not_harmless_if_a_listed_broker_is_missing_too():
+    world = world_with_partitions(lambda _elapsed_s: [FAILED_DISK])
+    addresses = tuple(f"n{node_id}:9092" for node_id in range(1, 6))
+    assert not is_called_harmless(world, broker_list=addresses)
+
+
+def test_stop_is_not_harmless_if_a_partition_is_offline_too():
+    offline = LeaderlessPartition("clicks", assigned=(1, 2))
+    assert not is_called_harmless(world_with_partitions(lambda _elapsed_s: [FAILED_DISK, offline]))
+
+
+@pytest.mark.parametrize("broker_id", [4, 9], ids=["without such a replica", "unknown"])
+def test_only_the_broker_that_partitions_wait_for_is_harmless_to_stop(broker_id):
+    world = world_with_partitions(lambda _elapsed_s: [FAILED_DISK])
+    assert not is_called_harmless(world, broker_id)
+
+
+def test_stop_is_not_called_harmless_if_the_partitions_catch_up_meanwhile():
+    """The verdict of the first check is unhealthy, and does not say whom they waited for."""
+    world = world_with_partitions(lambda _elapsed_s: [FAILED_DISK])
+    state = world.registry.state
+
+    def read_and_catch_up(*args):
+        result = state(*args)
+        world.background.at = lambda _at: []
+        return result
+
+    world.registry.state = read_and_catch_up
+    assert not is_called_harmless(world, broker_id=4)
+
+
+def test_stop_is_not_harmless_if_the_second_check_finds_another_problem():
+    world = world_with_partitions(lambda _elapsed_s: [FAILED_DISK])
+    failures = iter([""])
+    setup = build_setup_for(world, "--health", "--broker-ids", "3")
+    setup = replace(setup, condition=lambda: next(failures, "--check-command failed"))
+
+    assert not inspect_cluster(setup, world.report, world.clock).is_stop_harmless
+
+
+@pytest.mark.parametrize(
+    ("min_isr", "in_sync", "count"),
+    [(2, (1,), 1), (2, (1, 2), 0), (4, (1, 2, 3), 0), (None, (1,), None)],
+    ids=["under", "at", "capped at the replicas", "unknown"],
+)
+def test_partitions_under_min_isr_are_counted(min_isr, in_sync, count):
+    topic = Topic("orders", (Replicas(assigned=(1, 2, 3), in_sync=in_sync),), min_isr)
+    world = world_with_placement(lambda known: replace(known, topics=(*known.topics, topic)))
+
+    assert health_report(world, "--health")["partitions"]["under_min_isr"] == count
+
+
+def test_wait_retries_a_placement_that_failed_once():
+    outcomes = iter([raise_unavailable])
+    world = world_with_placement(lambda placement: next(outcomes, replace)(placement))
+
+    assert health_report(world, "--wait-healthy", "--broker-ids", "1,3")["status"] == 0
+
+
+def test_registry_that_fails_during_the_wait_leaves_no_stale_overview():
+    world = make_world()
+    stop_broker(world, node_id=4)
+    responses = iter([world.registry.brokers])
+    world.registry.brokers = lambda listener: next(responses, raise_unavailable)(listener)
+    report = health_report(world, "--wait-healthy", "--unhealthy-time-limit", "20")
+
+    assert (report["status"], report["nodes"]) == (ExitStatus.REFUSED, [])
+
+
+def test_controller_is_unknown_if_no_source_shows_it():
+    world = make_world(ZOOKEEPER)
+    world.registry.state = lambda *_args, **_options: None
+
+    assert health_report(world, "--health")["controller"] is None
 
 
 @pytest.mark.parametrize(
