@@ -21,17 +21,20 @@ class LastLogErrors:
     """The line of an error that certainly prevents every start until it is fixed."""
     problem: str = ""
     """The reason why --log-command printed no log."""
+    journal_command: str = ""
+    """Shows the unit's journal, if the login got nothing from it, and no file shows the cause."""
 
     def __bool__(self) -> bool:
-        return bool(self.lines or self.problem)
+        return bool(str(self))
 
     def __str__(self) -> str:
-        """The errors as a sentence with a space before it, or nothing."""
+        """The errors as sentences with a space before each, or nothing."""
         if self.problem:
             return f" Cannot read its log: {self.problem}."
-        if not self.lines:
-            return ""
-        return f" Its log says: {' | '.join(self.lines)}."
+        text = f" Its log says: {' | '.join(self.lines)}." if self.lines else ""
+        if self.journal_command:
+            text += f" Its journal may show the cause: `{self.journal_command}`."
+        return text
 
     def appended_to(self, text: str) -> str:
         return f"{text}.{self}" if self else text

@@ -2,7 +2,7 @@
 and segments it has loaded. Pure functions."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
@@ -24,8 +24,15 @@ ERROR = re.compile(
 # these lines say that Kafka exits, but not why
 WITHOUT_REASON = re.compile(
     r"Exiting Kafka due to fatal|Could not create the Java Virtual Machine"
-    r"|A fatal exception has occurred"
+    r"|A fatal exception has occurred|Error occurred during initialization of"
 )
+# A JVM that rejects its options gives the reason on a line of its own, without the word "error".
+AFTER_JVM_REASON = "Error: Could not create the Java Virtual Machine"
+BEFORE_JVM_REASON = "Error occurred during initialization of"
+ENTRY = re.compile(r"\b(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\b")  # the first line of one
+FATAL_ENTRY = re.compile(r"\bFATAL\b|\bERROR\b.* [Ff]atal ")
+FIRST_ENTRY = "kafka.Log4jController"  # every start first logs that it has registered this MBean
+STACK_TRACE = re.compile(r"Caused by:|(?:\w+[.])+[\w$]+Exception\b")
 VALUE_OF_SECRET = re.compile(
     r"(?i)(Invalid value ).{1,2000}?( for configuration \S*(?:passw|secret|jaas|token|credential))"
 )
@@ -65,7 +72,8 @@ class LoadedLogs:
     """The partition and base offset of each segment whose recovery has begun."""
 
 
-def parse_log(output: str, since_s: float) -> LastLogErrors:
+def parse_log(output: str, since_s: float, journal_command: str = "") -> LastLogErrors:
+    """Interpret the response to `log`. An operator reads the journal with ``journal_command``."""
     pairs = parse(output)
     values = dict(pairs)
     lines = _log_lines(pairs)
@@ -75,24 +83,35 @@ def parse_log(output: str, since_s: float) -> LastLogErrors:
     is_journal = values.get("source") == "journal"
     if not is_journal:
         lines = _newest(lines, values.get("date", ""), since_s)
-    errors = find_errors(lines)
-    # lines of a file may be stale, and a broker survives many kinds of errors
-    if is_journal and errors and PERMANENT.search(errors[-1]):
-        return LastLogErrors(tuple(errors), cause=errors[-1])
-    return LastLogErrors(tuple(errors), cause=_store_error(lines) if is_journal else "")
+    # without a fatal error, a file may have only the shutdown of the old process
+    needs_journal = "unread_journal" in values and not any(map(FATAL_ENTRY.search, lines))
+    return LastLogErrors(
+        lines=tuple(find_errors(lines)),
+        cause=_permanent_error(lines) if is_journal else "",  # lines of a file may be stale
+        journal_command=journal_command if needs_journal else "",
+    )
 
 
 def _log_lines(pairs: Iterable[tuple[str, str]]) -> list[str]:
     return [COLOUR.sub("", value[:READ_CHARS]) for key, value in pairs if key == "log"]
 
 
-def _store_error(lines: Sequence[str]) -> str:
+def _gives_reason(line: str) -> bool:
+    return bool(ERROR.search(line)) and not FRAME.match(line) and not WITHOUT_REASON.search(line)
+
+
+def _permanent_error(lines: Sequence[str]) -> str:
+    """Return the last error if every start will repeat it. A broker survives many earlier ones."""
+    reasons = list(filter(_gives_reason, lines))
+    last = "".join(map(_shown, reasons[-1:]))
+    return last if PERMANENT.search(last) else _store_error(reasons)
+
+
+def _store_error(reasons: Sequence[str]) -> str:
     """Return the last exception of a log with its root cause, if it is about a TLS store that does
     not open."""
     chain: list[str] = []
-    for line in reversed(lines):
-        if FRAME.match(line) or not ERROR.search(line) or WITHOUT_REASON.search(line):
-            continue
+    for line in reversed(reasons):
         chain.insert(0, line)
         if "Caused by:" not in line:
             break
@@ -131,8 +150,14 @@ def _lines_of_process(output: str, age_s: float) -> list[str]:
 def find_errors(lines: Iterable[str]) -> Sequence[str]:
     """Return the errors in the lines of a log, or its last lines: short, without secrets."""
     plain = [line for line in lines if line.strip() and not FRAME.match(line)]
-    errors = [line for line in plain if ERROR.search(line)]
-    causes = [line for line in errors if not WITHOUT_REASON.search(line)]
+    relevant = list(_without_shutdown(plain))
+    errors = [line for line in relevant if ERROR.search(line)]
+    padded = ["", *relevant, ""]
+    causes = [
+        line
+        for previous, line, following in zip(padded, relevant, padded[2:], strict=False)
+        if _gives_reason(line) or BEFORE_JVM_REASON in previous or AFTER_JVM_REASON in following
+    ]
     candidates = causes or errors or plain[-2:]
     # of an error that is repeated, keep the last occurrence
     newest_first = dict.fromkeys(_shown(line) for line in reversed(candidates))
@@ -140,6 +165,21 @@ def find_errors(lines: Iterable[str]) -> Sequence[str]:
     if len(chosen) > SHOWN:
         chosen = [chosen[0], *chosen[1 - SHOWN :]]
     return chosen
+
+
+def _without_shutdown(lines: Iterable[str]) -> Iterator[str]:
+    """Leave out the entries that follow a fatal error, until the next start. A node that shuts down
+    logs further exceptions, at any level, which would push out the cause."""
+    is_exiting = False
+    is_skipped = False
+    for line in lines:
+        if not STACK_TRACE.match(line):  # that belongs to the entry above it
+            is_fatal = bool(FATAL_ENTRY.search(line))
+            is_exiting = is_fatal or (is_exiting and FIRST_ENTRY not in line)
+            # a line without a level comes from the JVM or a script
+            is_skipped = is_exiting and not is_fatal and bool(ENTRY.search(line))
+        if not is_skipped:
+            yield line
 
 
 def _newest(lines: list[str], clock: str, since_s: float) -> list[str]:

@@ -108,7 +108,8 @@ say_if_inaccessible() {
     place=$1
     shift
     errors=$(as_owner 2 "$place" ls -dL -- "$@" 2>&1 > /dev/null)
-    say "$errors" | grep -Eqv "No such file|Permission denied|can't cd" || say inaccessible yes
+    # bash also says "No such file" of a missing program
+    say "$errors" | grep -Eqv "(^ls|: cd): .*(No such file|Permission denied)|can't cd" || say inaccessible yes
 }
 
 # say_if_timed_out STATUS: did `timeout` end the command that has this exit code?
@@ -551,6 +552,7 @@ log() {
         source="journal"
         read_journal -u "$2.service" "--since=-$5s"
     fi
+    [ "$source$text" != journal ] || [ ! -d /run/systemd/system ] || say unread_journal yes
     [ -z "${7-}" ] || printf '%s\n' "$text" | grep -Eq -e "$7" || text=
     if [ -z "$1$text" ] && [ -n "$4" ]; then
         source="file"

@@ -215,7 +215,7 @@ class Prober:
         """Return the last errors in the node's log: of the last ``since_s``, or of one ``run`` of
         its unit. Never raises, and takes at most 4 s."""
         try:
-            errors = parse_log(self._read_log(since_s, run), since_s)
+            errors = parse_log(self._read_log(since_s, run), since_s, self._journal_by_hand())
         except (SshError, CallTimedOut):
             return LastLogErrors()
         # these errors may be from another run, or not the reason: something killed the process
@@ -253,6 +253,11 @@ class Prober:
             arguments.append(pattern)
         query = ("log",) if self._log_command else self._node.container.log_query()
         return self._queries.send_briefly(LOG_TIMEOUT_S, *query, *arguments)
+
+    def _journal_by_hand(self) -> str:
+        sudo = "" if self._node.privileges.is_root else "sudo "
+        unit = self._node.process_query.unit
+        return f"{self._node.shell.typed(terminal=True)} {sudo}journalctl -u {unit} -n 100"
 
     def status_by_hand(self) -> str:
         """Return a command for an operator to see whether a start works."""

@@ -43,6 +43,7 @@ WITH_COMMAND_TO_RUN = (
     "another-broker-away",
     "broker-still-starting",
     "clients-stalled",
+    "crash-loop",
     "earlier-run-was-killed",
     "report-of-killed-run",
     "restart-loses-data",

@@ -5,6 +5,7 @@ the node has stopped or is back. ``messages.py`` builds the messages. The output
 shown, but no decision depends on it.
 """
 
+from collections.abc import Hashable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -26,6 +27,7 @@ from kafka_rolling_restart.restart.observe.evidence import (
     is_crash_loop,
     is_down,
     is_gone,
+    is_new,
     runs_as_before,
 )
 from kafka_rolling_restart.restart.observe.neighbours import Neighbours
@@ -74,6 +76,7 @@ class BrokerRestart:
         self.before = StateBeforeStop(Membership(Presence.UNKNOWN), Jvm(0, 0))
         self.status = NodeStatus()
         self.is_cancelled = False
+        self._new_jvms: set[Hashable] = set()  # each new process that a reading has shown
 
     def raise_if_cancelled(self) -> None:
         if self.is_cancelled:
@@ -109,6 +112,18 @@ class BrokerRestart:
             return ""
         return f"it is being stopped from outside this run: {messages.shuts_down(self.before)}"
 
+    @property
+    def keeps_exiting(self) -> bool:
+        """Whether something else has restarted the node at least twice, and it does not serve.
+        Only systemd counts its restarts; those of Supervisor, say, show as further processes. This
+        is only for messages."""
+        evidence = self.status.evidence
+        if evidence is None or evidence.reading.is_running:
+            return False
+        # a process may exit before its metrics are up, and the host may not show it
+        processes = max(len(self._new_jvms), len(self.observer.process.launched))
+        return processes - len(self.commands.starts) > 1 or is_crash_loop(evidence)
+
     def begin(self) -> None:
         """Start the deadline: the stop command is about to be sent, or has been."""
         self.deadline.begin()
@@ -126,6 +141,8 @@ class BrokerRestart:
             text = f"its process could not be checked: {evidence.process_check_error}"
             self.events.warn(text, code="process-check-failed", then="; retrying")
         self.failures.note_restarts(evidence)
+        if evidence.reading.jvm is not None and is_new(evidence.reading, self.before):
+            self._new_jvms.add(evidence.reading.jvm.life)
         runs = (
             is_stop_over and has_new_process(evidence, self.before) and not is_crash_loop(evidence)
         )
@@ -179,7 +196,12 @@ class BrokerRestart:
 
     def describe(self, evidence: RestartEvidence) -> messages.FailureContext:
         return messages.FailureContext(
-            self.broker, self.before, evidence, self.deadline.since_stop, self.failures.log_errors
+            broker=self.broker,
+            before=self.before,
+            evidence=evidence,
+            since_stop=self.deadline.since_stop,
+            log=self.failures.log_errors,
+            keeps_exiting=self.keeps_exiting,
         )
 
     def is_older_than_start(self) -> bool:

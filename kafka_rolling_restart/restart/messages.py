@@ -26,6 +26,7 @@ class FailureContext:
     evidence: RestartEvidence
     since_stop: float  # seconds since the stop command
     log: LastLogErrors = LastLogErrors()  # the last errors in the node's log
+    keeps_exiting: bool = False  # see `BrokerRestart.keeps_exiting`
 
     @property
     def since(self) -> str:
@@ -127,6 +128,13 @@ def did_not_come(
         advice = (
             "Check its log and configuration. If systemd does not start it after the fix, run the "
             "command below"
+        )
+    elif context.keeps_exiting:
+        code = "crash-loop"
+        state = "is not back: its process keeps exiting"
+        advice = (
+            "Check its log and configuration. After the fix, start it only if its service manager "
+            "does not"
         )
     elif runs:
         code = "broker-still-starting"

@@ -173,11 +173,15 @@ def _warn_of_nodes_to_start(
     for broker in final.having(*IS_STARTING):
         line = roll.hosts[broker.id].start_by_hand
         text = f"has a new process: wait until it is back. If that process exits, run: `{line}`"
+        code = "broker-still-starting"
+        if roll.restarts[broker.id].keeps_exiting:
+            text = f"keeps exiting: fix the cause. If it then has no process, run: `{line}`"
+            code = "crash-loop"
         if roll.tasks.post_stop:
             text += ". Check now that the tasks have left its properties file complete"
         if broker.id in roll.offsets_before_stop:
             text += ". Check now that its log directory has its data, because this run cannot"
-        roll.report.warn(text, roll.label(broker), code="broker-still-starting")
+        roll.report.warn(text, roll.label(broker), code=code)
     for broker in final.having(Fate.START_FAILED, Fate.STARTING_ANYWAY):
         line = roll.hosts[broker.id].start_by_hand
         where = (
@@ -225,7 +229,11 @@ def _check_restarting(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
         error = roll.wrong_stop.lost[0]  # the rest of the original error no longer applies
     exited = [broker for broker in was_starting if restarts[broker].status.is_down]
     others = [broker for broker in restarts if broker not in (*back, *was_starting)]
-    starting = [broker for broker in others if restarts[broker].status.is_starting]
+    starting = [
+        broker
+        for broker in others
+        if restarts[broker].status.is_starting and not restarts[broker].keeps_exiting
+    ]
     return _updated_error(error, roll.wrong_stop.lost, back=back, exited=exited, starting=starting)
 
 

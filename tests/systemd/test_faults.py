@@ -69,6 +69,27 @@ def test_crash_loop_is_reported(fleet: Fleet) -> None:
     assert result.output.count("[restarted-by-systemd]") == 1
 
 
+@pytest.mark.parametrize(
+    ("groups", "expected_text"),
+    [("adm", "Too small maximum heap"), ("", "sudo journalctl -u kafka -n 100")],
+    ids=["the login may read the journal", "it may not"],
+)
+def test_last_message_leads_to_the_option_that_the_jvm_rejects(
+    fleet: Fleet, groups: str, expected_text: str
+) -> None:
+    node = fleet.nodes[2]
+    override_unit(node, "Environment=_JAVA_OPTIONS=-Xmx6")
+    node.system.run(f"usermod -G '{groups}' {OPERATOR}")
+
+    try:
+        result = fleet.roll("--broker-ids", "2", *LIMIT)
+    finally:
+        node.system.run(f"usermod -G '' {OPERATOR}")
+
+    assert result.exit_code == ExitCode.BROKER_DOWN, result.output
+    assert expected_text in result.last_message
+
+
 def test_crash_loop_is_reported_when_systemd_gives_up(fleet: Fleet) -> None:
     """An invalid setting makes the broker crash after each start. The unit allows only two starts
     in 600 s, so systemd then refuses to start it. The tool must report that systemd gave up, and

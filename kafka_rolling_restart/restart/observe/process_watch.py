@@ -1,6 +1,7 @@
 """Track a node's old and new process on its host, from check to check."""
 
 import math
+from collections.abc import Hashable
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.hosts.host import Host
@@ -22,6 +23,7 @@ class ProcessWatch:
         self.old: Jvm | None = None  # as the host shows it; None if it is not visible there
         self.gone_at: float | None = None  # when the old process had certainly exited
         self.is_launched = False  # a new process is running, even if it has no metrics yet
+        self.launched: set[Hashable] = set()  # each new process that `look_for_new` has found
         self.error = ""  # why the last query to the host failed
         self.unit = UnitHistory()
         self._unit_queried_at = -math.inf
@@ -68,6 +70,8 @@ class ProcessWatch:
         if process.jvm is not None and self.gone_at is not None:
             born = self._clock.now() - process.jvm.uptime_ms / 1000
             self.is_launched = born >= self.gone_at
+            if self.is_launched:
+                self.launched.add(process.jvm.life)
 
     def may_run_now(self) -> bool:
         """Ask the host whether any process of the node runs. True if the host does not answer."""

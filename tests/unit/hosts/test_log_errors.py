@@ -24,7 +24,7 @@ from kafka_rolling_restart.hosts.log_errors import (
 from kafka_rolling_restart.hosts.unit import ENDED_BY
 from kafka_rolling_restart.model.host_process import UnitRun
 from tests.support.fakes.shell import FakeShell
-from tests.support.local.query_script import SHELLS, run_query
+from tests.support.local.query_script import SHELLS, run_in_shell, run_query
 
 CONFIG_ERROR = (
     "org.apache.kafka.common.config.ConfigException: Invalid value two for configuration "
@@ -107,6 +107,68 @@ def test_only_a_permanent_fatal_error_is_a_cause(
     errors = parse_log(log_response(text, source), since_s=3.0)
     assert errors.lines
     assert errors.cause == expected_cause
+
+
+NOT_CREATED = """\
+Error: Could not create the Java Virtual Machine.
+Error: A fatal exception has occurred. Program will exit."""
+NOT_INITIALIZED = "Error occurred during initialization of VM"
+# What OpenJDK 17 prints for these options. {} stands for the line with the reason.
+JVM_OUTPUTS = {
+    "-Xmx256mb": (f"{{}}\n{NOT_CREATED}", "Invalid maximum heap size: -Xmx256mb"),
+    "-Xbogus": (f"{{}}\n{NOT_CREATED}", "Unrecognized option: -Xbogus"),
+    "-Xss1": (
+        f"\n{{}}\n{NOT_CREATED}",
+        "The Java thread stack size specified is too small. Specify at least 136k",
+    ),
+    "-Xmx6": (f"{NOT_INITIALIZED}\n{{}}", "Too small maximum heap"),
+    "-Xms1g -Xmx512m": (
+        f"{NOT_INITIALIZED}\n{{}}",
+        "Initial heap size set to a larger value than the maximum heap size",
+    ),
+    "-XX:+UseG1GC -XX:+UseSerialGC": (
+        f"{NOT_INITIALIZED}\n{{}}",
+        "Multiple garbage collectors selected",
+    ),
+}
+
+
+@pytest.mark.parametrize(("output", "reason"), JVM_OUTPUTS.values(), ids=JVM_OUTPUTS)
+def test_reason_why_the_jvm_rejects_its_options_is_shown(output: str, reason: str) -> None:
+    """The log has two attempts, each after a line of the start script."""
+    attempt = f"Starting Kafka\n{output.format(reason)}\n"
+    assert parse_log(log_response(2 * attempt), since_s=3.0) == LastLogErrors((reason,))
+
+    prefix = "kafka-1 | "  # as from `docker compose logs`
+    assert find_errors(prefix + line for line in attempt.split("\n") if line) == [prefix + reason]
+
+
+# The end of the log of a combined node of Kafka 3.9.1, with a log directory that root has formatted
+LATE_FAILURE_LOG = (
+    Path(__file__).parents[2] / "support/samples/logs/combined-3.9-access-denied.txt"
+).read_text()
+START_ENTRY = "[2026-12-31 03:28:09,074] INFO Registered kafka:type=kafka.Log4jController MBean"
+INVALID_LEVEL = f"{EXCEPTION}Invalid value x for configuration y: must be one of: INFO, DEBUG"
+
+
+def test_errors_of_the_shutdown_do_not_push_out_the_cause() -> None:
+    errors = find_errors(LATE_FAILURE_LOG.splitlines())
+
+    assert "AccessDeniedException: /tmp/r/data/2/" in errors[-1]
+    assert not any("QuorumController" in line or "NullPointer" in line for line in errors)
+
+
+@pytest.mark.parametrize(
+    ("later_lines", "last_error"),
+    [
+        ([START_ENTRY, "WARN Error connecting to node 2"], "WARN Error connecting to node 2"),
+        (BAD_JVM_OPTION_LOG.splitlines(), JVM_OPTION_ERROR),
+        (["ERROR Exiting Kafka due to fatal exception", INVALID_LEVEL], INVALID_LEVEL),
+    ],
+    ids=["it is stuck", "its JVM does not start", "its exception names a log level"],
+)
+def test_errors_of_the_next_start_are_shown(later_lines: list[str], last_error: str) -> None:
+    assert find_errors([*LATE_FAILURE_LOG.splitlines(), *later_lines])[-1] == last_error
 
 
 KEYSTORE_LOG = """\
@@ -287,6 +349,36 @@ def test_journal_is_read_with_sudo_only_if_needed_and_allowed(
     calls = call_log.read_text().splitlines()
     assert len(calls) == (2 if needs_sudo else 1)
     assert "_SYSTEMD_INVOCATION_ID=abc" in calls[0]
+
+
+@pytest.mark.parametrize(
+    ("journal", "file", "has_systemd", "is_suggested"),
+    [
+        pytest.param("", "", True, True, id="no log at all"),
+        pytest.param(
+            "", "INFO Error sending fetch request", True, True, id="only the old process's log"
+        ),
+        pytest.param("", PORT_IN_USE_LOG, True, False, id="the file has the error"),
+        pytest.param("INFO starting", "", True, False, id="the journal can be read"),
+        pytest.param("", "", False, False, id="no systemd"),
+    ],
+)
+def test_journal_that_cannot_be_read_is_left_to_the_operator(
+    tmp_path: Path, journal: str, file: str, has_systemd: bool, is_suggested: bool
+) -> None:
+    (tmp_path / "server.log").write_text(file)
+    for name, script in {"journalctl": f"printf '{journal}'", "sudo": "exit 1"}.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    systemd_directory = tmp_path if has_systemd else tmp_path / "missing"
+    script = query_script("log", "", "kafka", "", tmp_path, 11, CURRENT_OWNER)
+    script = script.replace("/run/systemd/system", str(systemd_directory))
+    output = run_in_shell("sh", "sh -s", script, path=str(tmp_path))
+    shell = FakeShell({query_script("log", "", "kafka", "", "", 11, ""): (0, output)})
+
+    errors = Host(shell, "service kafka stop", "service kafka start").last_log_errors(since_s=10)
+
+    assert ("sudo journalctl -u kafka -n 100`" in errors.appended_to("DOWN")) is is_suggested
 
 
 def test_log_location_comes_from_the_process_command_line() -> None:

@@ -13,6 +13,7 @@ from kafka_rolling_restart.roll.ending import run_and_conclude
 from tests.simulation.schedule import (
     KRAFT,
     OWN_AND_FOREIGN_NODE,
+    ZOOKEEPER,
     BrokerBehaviour,
     CommandBehaviour,
     Fault,
@@ -267,3 +268,38 @@ def test_after_a_bug_no_start_is_sent_to_a_broker_that_got_no_stop_command() -> 
     assert world.starts == []
     assert outcome.commands == (world.host.start_by_hand,)
     assert "may be DOWN: broker 1; not restarted: none" in world.output
+
+
+@pytest.mark.parametrize(
+    ("registry", "responds_after_s"),
+    [(KRAFT, 1.0), (ZOOKEEPER, 0.1), (ZOOKEEPER, 9.0)],
+    ids=["no metrics", "only its metrics show it", "it exits before its metrics are up"],
+)
+def test_restarts_that_no_unit_counts_are_reported_as_a_crash_loop(registry, responds_after_s):
+    """As under Supervisor, only the new processes show that the broker keeps exiting."""
+    broker = BrokerBehaviour(
+        crashes_after_s=(3.0,) * 99,
+        responds_after_s=responds_after_s,
+        registers_after_s=20.0,
+        restarts_on_crash=True,
+        restart_delay_s=1.0,
+        uses_openrc=True,  # it has no unit
+    )
+    world = World(Schedule(brokers=(broker, HEALTHY_BROKER, HEALTHY_BROKER), registry=registry))
+
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
+    assert world.ending.code == "crash-loop"
+    assert "wait until" not in "".join(world.console.errors)
+    assert "systemd" not in world.output
+
+
+def test_single_restart_that_no_unit_counts_is_no_crash_loop():
+    broker = replace(
+        SLOW_BROKER, crashes_after_s=(9.0,), restarts_on_crash=True, unit_counts_restarts=False
+    )
+    world = World(Schedule(brokers=(broker, HEALTHY_BROKER)))
+
+    world.run()
+
+    assert len(world.servers[0].jvms) == 3
+    assert world.ending.code == "broker-still-starting"
