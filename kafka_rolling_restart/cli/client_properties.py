@@ -68,6 +68,10 @@ MODULES = {  # the login module of each mechanism
 }
 
 
+class _LoginUnknown(UsageError):
+    """An error that follows from a missing sasl.mechanism or sasl.jaas.config."""
+
+
 def read_client_properties(name: str) -> KafkaAccess:
     """Read a properties file.
 
@@ -81,12 +85,16 @@ def read_client_properties(name: str) -> KafkaAccess:
         access = _access(Settings(properties), f"{name}: {JAAS}")
         return replace(access, warnings=tuple(f"{name}: {line}" for line in mistakes))
     except UsageError as error:
-        if any(
-            setting.startswith("sasl.") for setting in librdkafka.find_ignored_names(properties)
-        ):
-            # The error would mislead: without sasl.mechanism, for example, it is about Kerberos.
+        if _is_caused_by_librdkafka_names(error, properties):
             raise UsageError(f"{name}: {'; '.join(mistakes)}", code=INVALID) from error
         raise UsageError("; ".join([f"{name}: {error}", *mistakes]), code=error.code) from error
+
+
+def _is_caused_by_librdkafka_names(error: UsageError, properties: Mapping[str, str]) -> bool:
+    """Return whether an error is about a missing mechanism or JAAS line, for which the file has
+    librdkafka's names. It would mislead: without sasl.mechanism, it is about Kerberos."""
+    names = librdkafka.find_ignored_names(properties)
+    return isinstance(error, _LoginUnknown) and any(name.startswith("sasl.") for name in names)
 
 
 def _access(settings: Settings, login: str) -> KafkaAccess:
@@ -103,10 +111,12 @@ def _access(settings: Settings, login: str) -> KafkaAccess:
         text = f"sasl.mechanism: {first_word(mechanism)} is not supported. {instead}"
         raise UsageError(text, code="command-config-unsupported")
     if mechanism == KERBEROS:
-        if settings[JAAS] and "Krb5" not in settings[JAAS]:
-            reason = "missing, or does not match sasl.jaas.config: set the user's SASL mechanism"
-            raise _invalid("sasl.mechanism", f"{reason}, such as {', '.join(MODULES)}")
-        return _kerberos(settings, tls, login)
+        try:
+            return _kerberos(settings, tls, login)
+        except UsageError as error:
+            if settings["sasl.mechanism"]:
+                raise
+            raise _LoginUnknown(str(error), code=error.code) from error
     if mechanism == OAUTH:
         return _oauth(settings, tls, login)
     options = _login_options(settings, MODULES[mechanism], ("username", "password"))
@@ -184,6 +194,9 @@ def _check_token_source(source: TokenSource) -> None:
 
 def _kerberos(settings: Settings, tls: Tls | None, login: str) -> KafkaAccess:
     """Return the settings to authenticate with a keytab, or with a ticket from `kinit`."""
+    if settings[JAAS] and "Krb5" not in settings[JAAS]:
+        reason = "missing, or does not match sasl.jaas.config: set the user's SASL mechanism"
+        raise _invalid("sasl.mechanism", f"{reason}, such as {', '.join(MODULES)}")
     try:
         import gssapi  # type: ignore[import-not-found,unused-ignore]  # noqa: F401
     except (ImportError, OSError) as error:  # or its system library is missing
@@ -260,7 +273,7 @@ def _login_options(settings: Settings, module: str, needed: Sequence[str] = ()) 
         values = "".join(f' {name}="{name.upper()}"' for name in needed)
         form = f"`{module} required{values};`"
         if not text:
-            raise _invalid(JAAS, f"missing: set it to {form}")
+            raise _LoginUnknown(f"{JAAS}: missing: set it to {form}", code=INVALID)
         raise _invalid(JAAS, f"must have the form {form} with plain spaces and quotes")
     return login.options
 

@@ -667,6 +667,18 @@ def test_librdkafka_file_works_with_the_lines_that_its_error_prints(
     assert not access.warnings
 
 
+@pytest.mark.parametrize("protocol", ["SSL", "SASL_SSL"])
+def test_librdkafka_name_does_not_hide_an_unrelated_error(tmp_path, protocol):
+    store = f"ssl.truststore.location={tmp_path}/missing.jks"
+    error = usage_error_for(tmp_path, f"security.protocol={protocol}", store)
+    with_leftover = usage_error_for(
+        tmp_path, f"security.protocol={protocol}", store, "sasl.username=me"
+    )
+
+    assert str(with_leftover).startswith(f"{error}; it uses librdkafka's names")
+    assert with_leftover.code == error.code
+
+
 def test_librdkafka_names_are_only_a_warning_in_a_usable_file(tmp_path):
     access = read_properties(tmp_path, "security.protocol=SSL", "ssl.ca.location=/ca.pem")
 
