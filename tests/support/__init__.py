@@ -8,5 +8,6 @@
 - ``clusters``: Options and assertions for the real rolls in `tests/lab` and `tests/systemd`.
 - ``strict``: Makes simulated objects and fakes reject attributes that they do not declare.
 - ``effort``: How many seeds and variants a test tries, by default and with ``KRR_FULL=1``.
+- ``real_home``: Fails a unit test that opens the SSH files of the user who runs it.
 - ``sleeps``: Fails a unit test that sleeps for too long.
 """

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 import pytest
 
 from tests.support.local.task_files import task_directory
+from tests.support.real_home import RealHome
 from tests.support.sleeps import Sleeps
 from tests.support.worlds.instant_zookeeper import instant_zookeeper
 
@@ -61,3 +62,14 @@ def no_long_sleep(sleeps: Sleeps) -> Iterator[None]:
     sleeps.begin()
     yield
     sleeps.check()
+
+
+@pytest.fixture(scope="session")
+def real_home() -> RealHome:
+    return RealHome()
+
+
+@pytest.fixture(autouse=True)
+def no_real_ssh_files(real_home: RealHome) -> Iterator[None]:
+    yield
+    real_home.check()

@@ -62,6 +62,7 @@ def test_bootstrap_server_shares_a_tunnel_only_if_ssh_host_has_no_id(
 ) -> None:
     """A bootstrap server's node ID is unknown, so a template with {id} cannot apply to it."""
     argv = ["--bootstrap-server", "kafka1:9092", "--over-ssh", f"--ssh-host={template}"]
+    (tmp_path / ".ssh").mkdir()  # without it, the keys in the real home directory apply
     environ = {"HOME": str(tmp_path)}
     setup = make_setup(
         arguments.parse(argv), argv, environ, ask=None, report=Report(CapturedOutput())
