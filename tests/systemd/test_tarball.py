@@ -12,7 +12,7 @@ from tests.support.clusters.systemd_runs import temporarily_edited
 from tests.support.readers.manual import recipe_block
 
 from . import units
-from .rootfs import OPERATOR
+from .rootfs import OPERATOR, SERVICE_USER
 
 OLD = "/srv/kafka-4.1"
 NEW = "/srv/kafka-4.4"
@@ -23,10 +23,13 @@ DROP_IN = "/etc/systemd/system/kafka.service.d/release.conf"
 SWITCH_RELEASE = "/usr/local/bin/switch-release"
 RETENTION = "log.retention.hours=720\n"
 CHANGED_SETTING = "num.io.threads=6\n"
-# This script finds the jars relative to its own path, as Kafka's start script does.
+# Like Kafka's start script, this one finds the jars and its GC log relative to its own path.
 START_SCRIPT = f"""#!/bin/bash
 for jar in "$(dirname "$0")"/../libs/*.jar; do classes=${{classes:+$classes:}}$jar; done
-exec {units.JAVA} {units.LOGGING} -cp "$classes" {units.KAFKA} "$@"
+logs=$(dirname "$0")/../logs
+[ -d "$logs" ] || mkdir -p "$logs"
+gc_log="-Xlog:gc*:file=$logs/kafkaServer-gc.log:time,tags:filecount=10,filesize=100M"
+exec {units.JAVA} "$gc_log" {units.LOGGING} -cp "$classes" {units.KAFKA} "$@"
 """
 EDIT_UNIT = f"sed -i s,{OLD},{NEW},g {DROP_IN} && systemctl daemon-reload"
 MOVE_LINK = f"ln -sfn {NEW} {LINK}"
@@ -59,6 +62,7 @@ class Releases:
                 shutil.copytree(fetch_jars(version).directory, libs)
             self.write(f"{release}/{START}", START_SCRIPT, 0o755)
             self.write(f"{release}/{PROPERTIES}", self.full_properties)
+            self.system.run(f"install -d -o {SERVICE_USER} {release}/logs")
         self.write(
             "/usr/local/bin/run-kafka", f"#!/bin/sh\ncd {LINK}\nexec {START} {PROPERTIES}", 0o755
         )
@@ -242,8 +246,9 @@ def test_documented_tarball_recipe_upgrades_a_broker(releases):
     releases.start_old_release("link")
     # The tarball has Kafka's sample settings, which the recipe must replace with the broker's.
     releases.write_new_properties("log.dirs=/tmp/kraft-combined-logs\nlog.retention.hours=168\n")
-    rename = "--transform s,^kafka-4.4,kafka_2.13-4.4.0,"
-    releases.system.run(f"tar -cf /kafka_2.13-4.4.0.tgz -I 'gzip -1' {rename} -C /srv kafka-4.4")
+    # Kafka's tarball has no logs directory.
+    options = "-I 'gzip -1' --exclude logs --transform s,^kafka-4.4,kafka_2.13-4.4.0,"
+    releases.system.run(f"tar -cf /kafka_2.13-4.4.0.tgz {options} -C /srv kafka-4.4")
     releases.system.run(f"set -e; cd /\n{recipe('tar -xzf')}")
     arguments = shlex.split(recipe("ln -sfn").replace("\\\n", " "))
 
