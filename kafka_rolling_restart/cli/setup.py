@@ -6,7 +6,7 @@ import getpass
 import os
 import socket
 from collections.abc import Callable, Mapping, MutableMapping, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from datetime import datetime, time, timedelta
 from functools import partial
 from importlib.util import find_spec
@@ -130,6 +130,7 @@ def make_setup(
         # environment. Load them before importing any library, because from here on Python searches
         # the current directory last.
         tasks = task.load(options.task, options.task_args)
+        hosts = replace(hosts, has_post_stop_tasks=bool(tasks.post_stop or options.while_stopped))
         tasks = add_host_commands(tasks, hosts.task_commands)
         tunnels = Tunnels(hosts)
         registry = _registry(

@@ -2,7 +2,7 @@
 
 The commands show how the container is stopped, and whether it is removed. The engine shows its
 volumes, its own stop timeout, its exit code and its log, if the login may use the engine.
-`containers.sh` runs the queries. What is said of Docker here comes from its documentation.
+`containers.sh` runs the queries.
 """
 
 import json
@@ -32,6 +32,7 @@ PROGRAM = re.compile(r"(?:.*/)?(docker|podman|nerdctl)(-compose)?")
 # These never remove a container. `image` and `network` stand for all their subcommands.
 HARMLESS_VERBS = ("stop", "kill", "start", "restart", "exec", "wait", "pull", "image", "network")
 VERBS = (*HARMLESS_VERBS, "down", "rm", "up", "create", "run", "volume")
+START_VERBS = ("start", "restart")  # these need a container that exists
 # These stand between an engine's global options and the verb.
 COMMAND_GROUPS = ("compose", "container", "pod", "kube")
 PLAIN_WORD = re.compile(r"[\w./:=@,-]+")
@@ -139,6 +140,8 @@ class NodeContainer:
         self._start_unit, _ = unit_and_verb(start_command)
         self._stop_calls = engine_calls(stop_command)
         self._start_calls = engine_calls(start_command)
+        self._plain_stop = find_plain_call(stop_command, ("stop", "kill"))
+        self._plain_start = find_plain_call(start_command, START_VERBS)
         self._engine = engine_command(stop_command) or engine_command(start_command)
         self._pid: int | None = None  # of the node's process, if an engine runs it
         self._container: Container | None = None
@@ -194,6 +197,11 @@ class NodeContainer:
         """Whether the node runs in a container of Docker or podman."""
         return self._pid is not None
 
+    @property
+    def is_created_at_start(self) -> bool:
+        """Whether the start may create a new container, which may have another image."""
+        return any(call.verb in ("run", "create", "up") for call in self._start_calls)
+
     def stop_timeout_s(self) -> float | None:
         """Return after how long the engine kills the node; None if never or not known."""
         own_timeout_s = self._container.stop_timeout_s if self._container else None
@@ -220,6 +228,24 @@ class NodeContainer:
                     "directory, or use commands that keep the container and its volumes"
                 )
                 yield Problem(text, code="stop-loses-data", is_urgent=True)
+
+    def find_removal(self) -> Problem | None:
+        """Return a problem if the stop deletes the container, and the commands certainly do not
+        create it again."""
+        container = self._container
+        if container is None or not container.is_temporary:
+            return None
+        if self._plain_stop is None or self._plain_start is None:
+            return None
+        started = self._plain_start.arguments[-1:]
+        if started not in ((container.name,), self._plain_stop.arguments[-1:]):
+            return None  # another container takes its place
+        text = (
+            f"its container {container.name} was created with `run --rm`, so the stop deletes it. "
+            "The start command would then fail, and the node would stay DOWN. Use a "
+            "--start-command that runs a new container, or `systemctl` if a unit runs it"
+        )
+        return Problem(text, code="command-cannot-work")
 
     def abandoned_volumes(self) -> tuple[str, ...]:
         """Return the anonymous volumes with log directories, as NAME:DESTINATION, unless the
@@ -280,7 +306,7 @@ class NodeContainer:
         if container.free_bytes is not None and container.free_bytes < CHECK_MEMORY_BYTES:
             return _unchecked("its container's memory limit leaves no room for Kafka's check")
         # a new container may have other mounts, so only the same one shows the next start's disks
-        is_reused = any(call.verb in ("start", "restart") for call in self._start_calls)
+        is_reused = any(call.verb in START_VERBS for call in self._start_calls)
         needs_format = is_reused and posixpath.basename(container.program) in STARTS_KAFKA_DIRECTLY
         return self._queries.send(
             limit,
@@ -354,6 +380,15 @@ def engine_calls(command: str) -> list[EngineCall]:
     return calls
 
 
+def find_plain_call(command: str, verbs: Sequence[str]) -> EngineCall | None:
+    """Return the call if a command is one call of an engine with one of these verbs, and no
+    more."""
+    words = list(filter(None, command.removeprefix("sudo ").split(" ")))
+    if not words or not PROGRAM.fullmatch(words[0]) or not all(map(PLAIN_WORD.fullmatch, words)):
+        return None
+    return next((call for call in engine_calls(command) if call.verb in verbs), None)
+
+
 def engine_command(command: str) -> str:
     """Return the engine and its global options if a command begins with them, or nothing."""
     words = command.split()
@@ -416,7 +451,7 @@ def loss_reason(
             return f"the commands delete volumes, and the directory is on the volume {mount.name}"
         return ""
     # A script may remove the container. After that, `start` would fail, but `up` would not.
-    is_reused = any(call.verb in ("start", "restart") for call in start_calls)
+    is_reused = any(call.verb in START_VERBS for call in start_calls)
     if any(call.verb == "up" for call in start_calls):
         is_reused = any(call.verb in ("stop", "kill") for call in stop_calls)
     is_kept = all(_keeps_data(call, is_on_volume=mount is not None) for call in calls)

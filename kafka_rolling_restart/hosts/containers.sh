@@ -192,7 +192,7 @@ container_configuration() {
     elif ! run_inside 5 true; then
         say unchecked "it runs in a container, and \`$engine exec\` failed or is not allowed." \
             "Allow that command in sudoers with NOPASSWD"
-    elif ! say_if_unusable && take_turn; then
+    elif ! say_if_unusable && ! say_if_jars_unknown && take_turn; then
         said=$(run_check "$java")
         say_result
     fi

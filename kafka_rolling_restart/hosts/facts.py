@@ -52,7 +52,7 @@ MORE_SCRIPTS = {
     "stopped_configuration": JAR + CONFIGURATION,
 }
 UPTIME = re.compile(r"^uptime (\d+)", re.MULTILINE)
-QUERY_TIMEOUT_S = 10.0  # for `id`, `sudo -l` and `ps`
+QUERY_TIMEOUT_S = 10.0  # for quick commands, such as `id`, `sudo -l` and most queries
 # added to the age that metrics showed before the login, which may have taken long
 SLACK_S = 90.0
 # the main classes of Apache Kafka, and of Confluent Server

@@ -75,6 +75,7 @@ class Host:
         has_tasks: bool = False,
         clock: Clock | None = None,
         checks_configuration: bool = True,
+        has_post_stop_tasks: bool = False,
     ) -> None:
         clock = clock or Clock()
         queries = Queries(shell, clock)
@@ -104,6 +105,7 @@ class Host:
             start_command=start_command,
             while_stopped=while_stopped,
             has_tasks=has_tasks,
+            has_post_stop_tasks=has_post_stop_tasks,
             process_query=process_query,
             profile=Profile(program=start_command.split()[0]),
         )
@@ -248,6 +250,9 @@ class Host:
 
     def read_configuration(self, jvm: Jvm | None) -> Configuration:
         return self._start_check.check_before_stop(jvm, self._node.profile.program)
+
+    def new_configuration_warnings(self) -> Sequence[Problem]:
+        return self._start_check.new_warnings()
 
     @property
     def last_configuration(self) -> Configuration:

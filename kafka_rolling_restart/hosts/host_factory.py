@@ -42,7 +42,9 @@ class HostFactory:
     task_commands: Mapping[str, str] = field(default_factory=dict)
     """The commands to run around the stop and the start, by their options."""
     has_tasks: bool = False
-    """Whether the configuration of a node may change between its stop and its start."""
+    """Whether a --task or --while-stopped may change the files of a node after the preflight."""
+    has_post_stop_tasks: bool = False
+    """Whether one of those runs between a node's stop and its start."""
     clock: Clock = field(default_factory=Clock)
     checks_configuration: bool = True
 
@@ -93,6 +95,7 @@ class HostFactory:
                     for option, command in self.task_commands.items()
                 },
                 has_tasks=self.has_tasks,
+                has_post_stop_tasks=self.has_post_stop_tasks,
                 clock=self.clock,
                 checks_configuration=self.checks_configuration,
             )

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from zlib import crc32
 
-from kafka_rolling_restart.hosts.containers import NodeContainer
+from kafka_rolling_restart.hosts.containers import START_VERBS, NodeContainer, find_plain_call
 from kafka_rolling_restart.hosts.facts import (
     Queries,
 )
@@ -13,6 +13,7 @@ from kafka_rolling_restart.hosts.owner import OwnerQueries
 from kafka_rolling_restart.hosts.privileges import Privileges
 from kafka_rolling_restart.hosts.process import ProcessQuery
 from kafka_rolling_restart.hosts.profile import Profile
+from kafka_rolling_restart.hosts.unit import starts_service
 from kafka_rolling_restart.model.broker import Broker
 
 if TYPE_CHECKING:
@@ -37,7 +38,9 @@ class HostedNode:
     while_stopped: Mapping[str, str]
     """The commands to run around the stop and the start, by their options."""
     has_tasks: bool
-    """Whether a task may change the node's files between its stop and its start."""
+    """Whether a --task or --while-stopped may change the node's files after the preflight."""
+    has_post_stop_tasks: bool
+    """Whether one of those runs between its stop and its start."""
     process_query: ProcessQuery
     profile: Profile
     """What the preflight found out. Until the preflight has run, it is nearly empty."""
@@ -53,6 +56,13 @@ class HostedNode:
     def key(self) -> str:
         """A short form of the name, for the names of processes on the host."""
         return f"{crc32(self.name.encode()):x}"
+
+    @property
+    def is_start_plain(self) -> bool:
+        """Whether the start command only starts a service, or a container that exists."""
+        if starts_service(self.start_command):
+            return not self.container.is_created_at_start
+        return find_plain_call(self.start_command, START_VERBS) is not None
 
     @property
     def reboots(self) -> bool:

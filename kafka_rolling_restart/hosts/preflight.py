@@ -34,8 +34,7 @@ from kafka_rolling_restart.hosts.start_check.check import StartCheck
 from kafka_rolling_restart.hosts.start_check.response import (
     LOG_DIRS,
     cannot_start,
-    depends_on_environment,
-    describe_stray_dirs,
+    find_warnings,
     may_not_start,
 )
 from kafka_rolling_restart.hosts.sudo import Account
@@ -118,14 +117,12 @@ class HostPreflight:
 
         configuration = self._start_check.check_running(visible_jvm, profile.program)
         if configuration.broken and self._node.has_tasks:  # a task may be the fix
-            warnings.append(Problem(may_not_start(configuration), code="configuration-broken"))
+            text = may_not_start(configuration, self._start_check.may_be_repaired)
+            warnings.append(Problem(text, code="configuration-broken"))
         elif configuration.broken:
             problems.append(Problem(cannot_start(configuration), code="configuration-broken"))
-        for doubt in configuration.doubts:
-            warnings.append(Problem(depends_on_environment(doubt), code="configuration-broken"))
-        if configuration.stray_dirs:
-            text = describe_stray_dirs(configuration)
-            warnings.append(Problem(text, code="configuration-broken", is_urgent=True))
+        profile = replace(profile, start_warnings=find_warnings(configuration))
+        warnings += profile.start_warnings
         unchecked += self._start_check.skipped_checks()
         unchecked += self._node.container.skipped_checks()
 
@@ -138,6 +135,12 @@ class HostPreflight:
                 warnings.append(outdated)
             else:
                 problems.append(outdated)
+
+        if removal := self._node.container.find_removal():
+            if self._node.has_tasks or self._node.reboots:  # either may create a new container
+                warnings.append(replace(removal, is_urgent=True))
+            else:
+                problems.append(removal)
 
         change = None
         if self._paths and jvm is not None:

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+from kafka_rolling_restart.model.verdict import Problem
+
 
 @dataclass(frozen=True)
 class Profile:
@@ -25,5 +27,7 @@ class Profile:
     """The reason why there may be further ones, such as a config provider or an unreadable file."""
     has_settings_query_failed: bool = False
     """Whether a failed query is that reason."""
+    start_warnings: tuple[Problem, ...] = ()
+    """The warnings of the start check, which the plan shows."""
     no_guard_reason: str = ""
     """The reason why the guard cannot work on this host."""

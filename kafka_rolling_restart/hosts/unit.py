@@ -15,6 +15,7 @@ ELSEWHERE = re.compile(r"-[a-zA-Z]*[HM]|--(?:host|machine|root|image|user|global
 CONTAINERS = ("docker", "podman", "nerdctl", "lxc", "machinectl")
 # Supervisor kills the process 10 s after SIGTERM, unless it is configured otherwise.
 SUPERVISOR_STOP = re.compile(r"(?:^|[\s/])supervisorctl\s(?:.*\s)?stop\b")
+OTHER_SERVICE_START = re.compile(r"(?:[\w./-]*/)?(?:supervisorctl|snap) (?:re)?start [\w.:-]+")
 RUNNERS = (*CONTAINERS, "sudo", "su", "runuser", "ssh")
 DAEMONS = ("systemctl", "supervisorctl", "monit")  # they have a daemon start the process
 ENDED = ("inactive", "failed")
@@ -123,6 +124,12 @@ def unit_name(command: str) -> str:
     """Return the unit that a command starts, or nothing if that is not clear."""
     name, verb = unit_and_verb(command)
     return name if verb in ("start", "restart") else ""
+
+
+def starts_service(command: str) -> bool:
+    """Return whether a command does nothing but have a service manager start one service."""
+    command = command.removeprefix("sudo ")
+    return bool(unit_name(command) or OTHER_SERVICE_START.fullmatch(command))
 
 
 def unit_and_verb(command: str) -> tuple[str, str]:

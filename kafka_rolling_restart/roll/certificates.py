@@ -1,5 +1,5 @@
-"""Apply `rules/certificates.py` to a roll: in the preflight, and again before each stop. If tasks
-may change the stores, the second check comes after the restart instead."""
+"""Apply `rules/certificates.py` to a roll: in the preflight, and again before each stop. With
+tasks, the stores are also checked after the restart, and only then if they may still change."""
 
 from collections.abc import Mapping, Sequence
 from contextlib import closing

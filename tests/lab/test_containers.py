@@ -144,3 +144,31 @@ def test_kill_and_the_errors_of_a_failed_start_are_reported(
         assert f"[{code}]" in result.output, result.output
     assert False in stopped_cleanly(report)
     assert KAFKA_ERROR in result.output, result.output
+
+
+def test_temporary_container_needs_a_start_that_runs_a_new_one(
+    container_lab: ContainerLab, lab_cache: LabCache, tmp_path: Path
+) -> None:
+    """Broker 2 runs in a container from `run --rm`, which its stop deletes."""
+    lab_cache.discard_after_test()
+    host = container_lab.host(2)
+    run = ["run", "--detach", "--rm", *host.create_arguments]
+    host.stop()
+    host.podman("rm", "kafka")
+    host.podman(*run)
+    container_lab.wait_healthy()
+    pid = host.pid
+
+    result = roll(container_lab, *COMMANDS, "--broker-ids", "2")
+
+    assert result.exit_code == ExitCode.REFUSED, result.output
+    assert "[command-cannot-work]" in result.stderr
+    assert host.pid == pid
+
+    script = tmp_path / "run-kafka"
+    script.write_text(f"#!/bin/sh\nexec podman {shlex.join(run)}\n")
+    script.chmod(0o755)
+    result = roll(container_lab, *COMMANDS, "--start-command", str(script), "--broker-ids", "2")
+
+    assert result.exit_code == 0, result.output
+    assert "[command-cannot-work]" not in result.output

@@ -4,6 +4,7 @@ No broker is started.
 """
 
 import os
+import re
 import socket
 import ssl
 import subprocess
@@ -808,6 +809,87 @@ def test_store_must_be_readable_by_the_nodes_user(node, public_jars):
 
     (node.directory / "broker.pem").chmod(0o644)
     assert node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/broker.pem") == "ok"
+
+
+def start_as_other_user(node, public_jars):
+    """Start the node as the owner of data/. Return a new directory that root has formatted."""
+    subprocess.run(["chown", "-R", str(OTHER_USER), node.directory / "data"], check=True)
+    new = node.directory / "disk/new"
+    new.mkdir(parents=True)
+    (new / "meta.properties").write_text("version=1\nnode.id=1\n")
+    (new / ".lock").touch()
+    node.start(classpath=public_jars, user=OTHER_USER, group=OTHER_USER, extra_groups=[])
+    return new
+
+
+OWNED = f"chown -R {OTHER_USER} ."
+
+
+@needs_root
+@pytest.mark.parametrize(
+    ("setup", "reason"),
+    [
+        pytest.param("true", "cannot write to", id="formatted by root"),
+        pytest.param(OWNED, "", id="given to the user"),
+        pytest.param(f"chgrp -R {OTHER_USER} . && chmod -R g+w .", "", id="shared with a group"),
+        pytest.param(f"{OWNED} && chown root meta.properties", "", id="readable meta.properties"),
+        pytest.param(
+            f"{OWNED} && chown root meta.properties && chmod 600 meta.properties",
+            "cannot write to",
+            id="private meta.properties",
+        ),
+        pytest.param(f"{OWNED} && chown root .lock", "cannot write to", id="copied by root"),
+        pytest.param(f"{OWNED} && chmod 700 ..", "cannot reach", id="below a closed directory"),
+        pytest.param("cd .. && rm -r new", "cannot create", id="missing"),
+        pytest.param(f"cd .. && rm -r new && {OWNED}", "", id="Kafka creates it"),
+    ],
+)
+def test_log_directory_must_be_usable_by_the_nodes_user(node, public_jars, setup, reason):
+    """Each printed fix must end its warning."""
+    new = start_as_other_user(node, public_jars)
+    subprocess.run(setup, shell=True, cwd=new, check=True)
+    node.program = formatting_script(node)
+
+    def warnings():
+        assert node.check(f"log.dirs={{dir}}/data,{new}") == "ok"
+        return node.start_check.result.denials
+
+    if reason:
+        (warning,) = warnings()
+        assert f"the user {OTHER_USER} {reason} the log directory {new}," in warning
+        for fix in re.findall("`(.*?)`", warning):
+            subprocess.run(fix.replace("o+x", f"o+x {new.parent}"), shell=True, check=True)
+    assert warnings() == ()
+
+
+def formatting_script(node):
+    """Return a start script that formats the log directories, so that they may be missing."""
+    script = node.directory / "format-and-start"
+    script.write_text("kafka-storage.sh format")
+    return str(script)
+
+
+@needs_root
+def test_log_directory_is_not_judged_by_a_login_without_the_users_groups(node, public_jars):
+    new = start_as_other_user(node, public_jars)
+    node.login = {"user": OTHER_USER, "group": OTHER_USER + 1, "extra_groups": [], "cwd": "/"}
+
+    node.check(f"log.dirs={{dir}}/data,{new}")
+
+    assert node.start_check.result.settings is not None
+    assert node.start_check.result.denials == ()
+
+
+@needs_root
+def test_jars_must_be_readable_by_the_nodes_user(node, public_jars):
+    start_as_other_user(node, public_jars)
+    for jar in Path(public_jars).parent.glob("*.jar"):
+        jar.chmod(0o600)
+
+    assert "cannot read Kafka's jars" in node.check()
+    (warning,) = node.start_check.result.denials
+    subprocess.run(re.search("`(.*?)`", warning)[1], shell=True, check=True)
+    assert node.check() == "ok"
 
 
 @needs_root

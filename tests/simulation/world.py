@@ -339,6 +339,7 @@ class World(StrictAttributes):
                 task.option: task.command for task in tasks if isinstance(task, Upgrade)
             },
             has_tasks=bool(tasks),
+            has_post_stop_tasks=bool(tasks),
             clock=self.clock,
         )
 

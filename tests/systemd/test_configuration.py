@@ -1,5 +1,6 @@
 """The configuration check with a non-root SSH user, when the service user owns Kafka's files."""
 
+import re
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
@@ -69,10 +70,46 @@ def test_broken_setting_is_a_warning_if_a_command_may_fix_it(fleet: Fleet, node:
         result = fleet.roll("--broker-ids", "2", "--while-stopped", fix)
 
     assert result.exit_code == 0, result.output
-    (warning,) = [line for line in result.output.splitlines() if "[configuration-broken]" in line]
-    assert "num.network.threads" in warning
+    in_plan, before_stop = [
+        line for line in result.output.splitlines() if "[configuration-broken]" in line
+    ]
+    assert "num.network.threads" in in_plan
+    assert "num.network.threads" in before_stop
     assert "[configuration-unchecked]" not in result.output
     assert node.invocation != invocation
+
+
+def test_file_that_root_has_left_private_is_refused(fleet: Fleet, node: Node) -> None:
+    node.system.run(f"chown root {node.properties}")
+    with with_sudoers(node, FULL_SUDO):
+        refused = fleet.roll("--broker-ids", "2", "--quiet")
+        node.system.run(re.search("`(chown .*?)`", refused.stderr)[1])
+        repaired = fleet.roll("--broker-ids", "2", "--quiet")
+
+    assert refused.exit_code == ExitCode.REFUSED, refused.output
+    assert (repaired.exit_code, repaired.output) == (0, "")
+
+
+def test_paths_that_the_unit_mounts_over_roots_get_no_warning(fleet: Fleet, node: Node) -> None:
+    """The host has root's private file and directory, but the process sees others there."""
+    node.system.run(f"cp -p {node.properties} {NEW_DIRECTORY}/real.properties")
+    node.system.run(f"systemctl stop kafka; mv {node.data}/data {NEW_DIRECTORY}/data")
+    node.system.run(f"mkdir {node.data}/data; chown root {node.properties}")
+    mounts = (
+        f"{NEW_DIRECTORY}/real.properties:{node.properties} {NEW_DIRECTORY}/data:{node.data}/data"
+    )
+    drop_in = f"[Service]\nBindPaths={mounts}\n"
+    node.system.write(f"etc/systemd/system/{node.unit}.service.d/override.conf", drop_in)
+    try:
+        node.system.run("systemctl daemon-reload; systemctl start kafka")
+        fleet.wait_healthy()
+        with with_sudoers(node, FULL_SUDO):
+            result = fleet.roll("--broker-ids", "2", "--dry-run")
+    finally:
+        node.system.run(f"systemctl stop kafka; mv -T {NEW_DIRECTORY}/data {node.data}/data")
+
+    assert "no setting of broker 2 differs" in result.output
+    assert "the user kafka cannot" not in result.output
 
 
 def test_guard_does_not_start_a_broker_that_was_left_stopped(fleet: Fleet, node: Node) -> None:

@@ -12,12 +12,15 @@ from kafka_rolling_restart.hosts.start_check.listeners import needs_served, with
 from kafka_rolling_restart.hosts.start_check.response import (
     SETTINGS,
     Configuration,
+    find_warnings,
     java_lines,
     judge_configuration,
+    may_not_start,
     unchecked_because,
 )
 from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.model.tls import NodeTls
+from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.parallel import CallTimedOut
 
 CHECK_TIMEOUT_S = 150.0  # includes the wait for the checks of other nodes on the host
@@ -61,14 +64,34 @@ class StartCheck:
         return self.result
 
     def check_before_stop(self, jvm: Jvm | None, program: str) -> Configuration:
-        """Like `check_running`, but find nothing if a task or --while-stopped may fix the
-        configuration: the preflight has warned about it. A check that worked before gets a second
+        """Like `check_running`, once the pre-stop tasks have run. Find nothing if the node's files
+        may still be repaired: see `new_warnings`. A check that worked before gets a second
         attempt."""
         had_settings = self.result.settings is not None
         result = self.check_running(jvm, program)
         if had_settings and result.settings is None and not result.broken:
             result = self.check_running(jvm, program)
-        return Configuration() if self._node.has_tasks else result
+        if self.may_be_repaired:
+            return Configuration()
+        self.result = replace(result, tls=replace(result.tls, may_change=False))
+        return self.result
+
+    @property
+    def may_be_repaired(self) -> bool:
+        """Whether a run with tasks may repair the node's files between its stop and its start."""
+        node = self._node
+        may_start_repair = self.result.has_prelude or not node.is_start_plain
+        return node.has_tasks and (node.has_post_stop_tasks or may_start_repair)
+
+    def new_warnings(self) -> list[Problem]:
+        """Return the warnings that the plan did not have, after a `check_before_stop` that has
+        allowed the stop."""
+        planned = self._node.profile.start_warnings
+        warnings = [warning for warning in find_warnings(self.result) if warning not in planned]
+        if self.result.broken:
+            text = may_not_start(self.result, is_stopped_anyway=True)
+            warnings.append(Problem(text, code="configuration-broken", is_urgent=True))
+        return warnings
 
     def check_stopped(self) -> Configuration:
         """Check a node whose start has failed. This needs an earlier `check_running`, which records

@@ -59,8 +59,27 @@ read_unit() {
     # shellcheck disable=SC2086 # the words
     read_command $start_line
     set +f
-    unit_prelude=$({ unit_property "$1" ExecStartPre && say "$before_kafka"; } | sed 's/>&[0-9]//g' |
-        tr ';&|' '\n' | grep -Ev "^ *(($RUNNERS)( +|\$))*(([^ ]*/)?($HARMLESS)( .*)?)?\$")
+    unit_prelude=$({ unit_property "$1" ExecStartPre && say "$before_kafka"; } | list_writers)
+}
+
+# list_writers: of the commands in the input, print those that may write a file
+list_writers() {
+    sed 's/>&[0-9]//g' | tr ';&|' '\n' | grep -Ev "^ *(($RUNNERS)( +|\$))*(([^ ]*/)?($HARMLESS)( .*)?)?\$"
+}
+
+# changes_permissions UNIT: does a command of the unit run chown or chmod?
+changes_permissions() {
+    systemctl show -p ExecStartPre -p ExecStart "$1.service" | grep -Eq 'ch(own|mod) '
+}
+
+# may_repair_files UNIT: may a command that runs before Kafka's own repair its files? An init script or a
+# wrapper is only how the unit starts Kafka.
+may_repair_files() {
+    [ -n "$1" ] || return 1
+    changes_permissions "$1" && return
+    [ -n "$unit_prelude" ] || return 1
+    earlier=$(say "$before_kafka" | sed 's/[^;&|]*$//')
+    [ -n "$({ unit_property "$1" ExecStartPre && say "$earlier"; } | list_writers)" ]
 }
 
 # read_command WORD...: find Kafka's start script or main class in a command, and set `before_kafka` to the
@@ -184,14 +203,50 @@ is_new_file() {
     esac
 }
 
-# is_missing UNIT: will the next start certainly not find its file? A unit may generate it, or mount it.
-is_missing() {
-    [ -z "$unit_prelude" ] || return 1
+# takes_file_as_it_is UNIT: will the next start certainly open `$unit_file` as we see it? A unit may generate
+# it, or mount it.
+takes_file_as_it_is() {
+    [ -n "$unit_file" ] && [ -z "$has_rebooted$unit_prelude" ] || return 1
     mounts=$(systemctl show -p PrivateTmp -p RootDirectory -p RootImage -p BindPaths -p BindReadOnlyPaths "$1.service")
     case $unit_file:$mounts in
         /run/* | /tmp/*PrivateTmp=yes* | /var/tmp/*PrivateTmp=yes* | *=/* | *=-/*) return 1 ;;
     esac
-    as_owner 2 / stat -L -- "$unit_file" 2>&1 | grep -q 'No such file'
+}
+
+# is_missing PATH: only the error of `stat` counts, because bash has the same words for a missing program
+is_missing() {
+    as_owner 2 / stat -L -- "$1" 2>&1 | grep -q '^stat: .*No such file'
+}
+
+# is_denied PATH...: is the node's user certainly not allowed to read one of these? Its process may reach it
+# through mounts of its own. A process with capabilities may read more than we can, and hides its root.
+is_denied() {
+    case $flags in *same_groups*) ;; *) return 1 ;; esac
+    # shellcheck disable=SC2016 # expanded by the inner shell
+    as_owner 5 / sh -c '[ "$0" = /proc/0 ] || [ -d "$0/root/" ] || exit
+        for path; do
+            [ -r "$path" ] || [ -r "$0/root$path" ] && continue
+            head -c 1 -- "$path" 2>&1 | grep -q "Permission denied" && exit 0
+        done
+        exit 1' "$process" "$@"
+}
+
+# keeps_permissions UNIT: does the unit start the node with the user and groups of the running process, and
+# without changing who may read a file?
+keeps_permissions() {
+    ! changes_permissions "$1" || return 1
+    unit_user=$(unit_property "$1" User)
+    [ "$unit_user" = "${owner%% *}" ] || [ "$(id -u -- "${unit_user:-root}")" = "${owner%% *}" ] || return 1
+    for unit_group in $(unit_property "$1" Group) $(unit_property "$1" SupplementaryGroups); do
+        group_id=$(getent group "$unit_group" | cut -d : -f 3)
+        case " ${owner#* } " in *" ${group_id:-$unit_group} "*) ;; *) return 1 ;; esac
+    done
+}
+
+# say_user: print the name of the node's user, or its number if it has none
+say_user() {
+    user_name=$(timeout 3 id -nu "${owner%% *}")
+    say user "${user_name:-${owner%% *}}"
 }
 
 # find_next_file UNIT PATH: `$file` is on the command line of the node's process, PATH is its absolute form,
@@ -207,8 +262,16 @@ find_next_file() {
     fi
     say properties "${unit_file:-$2}"
     [ -z "$is_uncertain" ] || say uncertain yes
-    if [ -z "$text" ] && [ -n "$unit_file" ] && [ -z "$has_rebooted" ] && is_missing "$1"; then
+    [ -z "$text" ] || return 0
+    if takes_file_as_it_is "$1" && is_missing "$unit_file"; then
         say missing yes
         return 1
+    elif is_denied "${unit_file:-$2}"; then
+        say_user
+        if takes_file_as_it_is "$1" && keeps_permissions "$1"; then
+            say forbidden yes
+            return 1
+        fi
+        say denied_file "${unit_file:-$2}"
     fi
 }

@@ -12,9 +12,14 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 
 from kafka_rolling_restart.hosts.facts import parse
+from kafka_rolling_restart.hosts.start_check.access import (
+    describe_denials,
+    describe_forbidden_file,
+)
 from kafka_rolling_restart.hosts.start_check.listeners import Pairs, parse_listeners
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 from kafka_rolling_restart.model.tls import NodeTls
+from kafka_rolling_restart.model.verdict import Problem
 
 FROM_JAVA = "check_"
 CLASS_VERSIONS = re.compile(r"version (\d+)\.\d+\).*?up to (\d+)")
@@ -24,6 +29,7 @@ INCONCLUSIVE = "Kafka's own check was inconclusive"
 JAVA_FAILURE = "the check failed: "  # how StartCheck.java marks an error of its own
 MISSING_CLASS = re.compile("ClassNotFoundException|NoClassDefFoundError")
 PRIVATE_JAVA = "the SSH user cannot run the node's Java"
+DENIED_JARS = "the node's user cannot read Kafka's jars"
 PACKAGES = {  # of the programs that start_check.sh may report as lacking
     "flock": "util-linux",
     "setpriv": "util-linux",
@@ -48,6 +54,10 @@ class Configuration:
     """Failures that depend on the environment, which may differ at the next start."""
     stray_dirs: tuple[str, ...] = ()
     """Directories in ``log.dirs`` whose names Kafka rejects. A long list ends with "and N more"."""
+    denials: tuple[str, ...] = ()
+    """A warning for each path that the node needs, and that its user cannot use."""
+    has_prelude: bool = False
+    """Whether the node's unit runs a command before Kafka that may repair its files."""
     unchecked: tuple[str, ...] = ()
     """The reasons why parts were not checked, other than a lack of privileges."""
     failures: tuple[str, ...] = ()
@@ -75,9 +85,24 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
     now = float(values["clock"]) if values.get("clock", "").isdecimal() else 0.0
     if mark and mark == before.mark:
         return replace(before, tls=replace(before.tls, now=now))
+    configuration = _judge_new_check(output, now, started_ms)
+    denials = describe_denials(parse(output))
+    return replace(
+        configuration,
+        denials=denials,
+        has_prelude="prelude" in values,
+        mark="" if denials else configuration.mark,  # the fingerprint does not cover those paths
+    )
+
+
+def _judge_new_check(output: str, now: float, started_ms: int) -> Configuration:
+    values = dict(parse(output))
+    mark = values.get("mark", "")
     path = values.get("properties", "")
     if "missing" in values:
         return Configuration(broken=f"its unit names the file {path}, which does not exist")
+    if "forbidden" in values:
+        return Configuration(broken=describe_forbidden_file(values["user"], path))
     pairs = java_lines(output)
     if too_old := _describe_old_java(pairs):
         return Configuration(broken=too_old)
@@ -107,6 +132,8 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
         mark="" if has_failed else mark,  # the fix may not change any file that the check has read
         files=tuple(path for key, path in pairs if key == "file" and path.startswith("/")),
     )
+    if "denied_jars" in values and configuration.failures:
+        return unchecked_because(DENIED_JARS)
     return _with_private_jars(configuration) if "private_jars" in values else configuration
 
 
@@ -213,14 +240,27 @@ def cannot_start(configuration: Configuration) -> str:
     )
 
 
-def may_not_start(configuration: Configuration) -> str:
+def may_not_start(configuration: Configuration, is_stopped_anyway: bool) -> str:
+    outcome = "Unless this is fixed before its turn, the node will not be stopped"
+    if is_stopped_anyway:
+        outcome = "Unless a task, --while-stopped or its start fixes this, the node will stay DOWN"
     return (
-        f"it would fail to start with its current configuration: {configuration.broken}. Unless "
-        "your --while-stopped command or task fixes this, the node will stay DOWN"
+        f"it would fail to start with its current configuration: {configuration.broken}. {outcome}"
     )
 
 
-def describe_stray_dirs(configuration: Configuration) -> str:
+def find_warnings(configuration: Configuration) -> tuple[Problem, ...]:
+    """Return what may make the start fail, but is no reason to refuse the restart."""
+    urgent = list(configuration.denials)
+    if configuration.stray_dirs:
+        urgent.append(_describe_stray_dirs(configuration))
+    texts = [*map(_depends_on_environment, configuration.doubts), *urgent]
+    return tuple(
+        Problem(text, code="configuration-broken", is_urgent=text in urgent) for text in texts
+    )
+
+
+def _describe_stray_dirs(configuration: Configuration) -> str:
     return (
         "it would fail to start, because Kafka rejects any directory in log.dirs that is not named "
         f"like a partition: {', '.join(configuration.stray_dirs)}. Move each one out of the log "
@@ -228,7 +268,7 @@ def describe_stray_dirs(configuration: Configuration) -> str:
     )
 
 
-def depends_on_environment(doubt: str) -> str:
+def _depends_on_environment(doubt: str) -> str:
     return (
         f"it may fail to start: {doubt}. The check used the class path, JVM options, environment "
         "and mounts of the running process, so ignore this only if the next start has others"

@@ -58,7 +58,8 @@ installed_javas() (
 find_javas() {
     javas=
     [ -z "$2" ] || javas=$(systemctl show -p Environment -p EnvironmentFiles "$2.service")
-    files=$(printf '%s\n' "$javas" | sed -n 's/^EnvironmentFiles=\([^ ][^ ]*\).*/\1/p')
+    # systemd 219 prints the name in the singular
+    files=$(printf '%s\n' "$javas" | sed -En 's/^EnvironmentFiles?=([^ ]+).*/\1/p')
     # shellcheck disable=SC2086 # the paths
     variables=$({ printf '%s\n' "$javas" | sed 's/^Environment=//' | tr ' ' '\n' &&
         as_owner 2 / head -q -c 262144 -- $files /dev/null; } | tr -d "\"'")
@@ -196,7 +197,10 @@ say_obstacles() {
         *check_finished*) ;;
         *) say_missing_programs ;;
     esac
-    has_access_of_owner && return
+    if has_access_of_owner; then
+        say_if_jars_denied
+        return
+    fi
     [ ! -e "$java" ] || [ -x "$java" ] || say private_java yes
     for jar in "$libs"/*.jar; do
         if [ -e "$jar" ] && [ ! -r "$jar" ]; then
@@ -204,6 +208,16 @@ say_obstacles() {
             return
         fi
     done
+}
+
+# Java ignores a jar that it cannot read. That does harm only if Kafka needs one of its classes.
+say_if_jars_denied() {
+    case $said in "" | *ClassNotFound* | *NoClassDefFound* | *"could not be found"*) ;; *) return ;; esac
+    libs=${libs:-$running} # it could not be resolved if a directory above it is closed
+    if is_denied "$libs" "$libs"/*.jar; then
+        say_user
+        say denied_jars "$libs"
+    fi
 }
 
 say_missing_programs() {
@@ -218,6 +232,7 @@ say_missing_programs() {
 # say_result: print `$said`, and the fingerprint with the files that it lists
 say_result() {
     say "$said"
+    case $said in *check_un*able_dir\ *) say_user ;; esac
     set --
     while IFS= read -r line; do
         case $line in "check_file /"*) set -- "$@" "${line#check_file }" ;; esac
@@ -294,6 +309,12 @@ say_if_unusable() {
     fi
 }
 
+# say_if_jars_unknown: does neither the process nor its unit show a class path or a release?
+say_if_jars_unknown() {
+    [ -z "$libs$entries" ] && say unchecked "its command line does not show Kafka's jars. To allow the check," \
+        "pass them to Java with -cp instead of CLASSPATH"
+}
+
 # check ARGUMENT...: the node's arguments are used only if its unit may not show all those of the next start
 check() {
     # shellcheck disable=SC2086 # plain words
@@ -301,6 +322,7 @@ check() {
         *keep_overrides*) set -- "$@" $unit_arguments ;;
         *) set -- $unit_arguments ;;
     esac
+    ! say_if_jars_unknown || return 0
     has_access_of_owner || say lacks_access yes
     said=
     if say_if_unusable; then
@@ -328,6 +350,7 @@ configuration() {
     find_next_start "$3" "$4"
     formats_at_start "$3" "$4" || flags="$flags needs_format"
     find_next_file "$4" "$(absolute "$process" "$file")" || return
+    ! may_repair_files "$4" || say prelude yes
     mark=$2
     shift 4
     is_unchanged "$mark" "$@" || check

@@ -64,6 +64,14 @@ def _prepare_stop(roll: Roll, node: Broker, restart: BrokerRestart) -> Jvm:
     jvm = restart.prepare_stop()
     require_usable_stores(roll, node)
     require_safe_stop(roll, node)
+    for warning in roll.hosts[node.id].new_configuration_warnings():
+        roll.warn_once(
+            warning.text,
+            roll.label(node),
+            code=warning.code,
+            key=f"{node.id} {warning.text}",
+            is_urgent=warning.is_urgent,
+        )
     return jvm
 
 

@@ -313,6 +313,71 @@ def test_only_data_outside_a_volume_gets_a_warning(
     assert [warning.code for warning in warnings] == expected_codes
 
 
+@pytest.mark.parametrize(
+    ("stop", "start", "is_refused"),
+    [
+        ("podman stop -t 330 kafka", "podman start kafka", True),
+        ("docker kill 4f", "docker restart 4f", True),
+        ("sudo docker stop 4f", "sudo /usr/bin/docker container start kafka", True),
+        ("podman stop kafka", "podman run --rm -d --name kafka image", False),
+        ("podman stop kafka", "podman start kafka || /opt/run-kafka", False),
+        ("podman stop kafka", "podman start kafka\n/opt/run-kafka", False),
+        ("podman stop kafka", "/opt/retry podman start kafka", False),
+        ("podman stop kafka", "podman start kafka-new", False),
+        ("podman stop kafka && /opt/create", "podman start kafka", False),
+        ("podman stop kafka", "systemctl start kafka", False),
+    ],
+)
+def test_temporary_container_is_refused_if_nothing_creates_it_again(stop, start, is_refused):
+    assert bool(inspected_container(stop, start, is_temporary=True).find_removal()) is is_refused
+    assert inspected_container(stop, start, is_temporary=False).find_removal() is None
+
+
+def inspected_container(stop: str, start: str, is_temporary: bool) -> NodeContainer:
+    lines = ["engine podman", f"first_pid {PID}"]
+    lines.append(f"description {inspect_json(is_temporary=is_temporary)}")
+    queries = SimpleNamespace(send=lambda *_query: query_output(lines))
+    container = NodeContainer(queries, stop, start)
+    process = HostProcess(Presence.PRESENT, Jvm(0, 0, pid=PID), is_in_container=True)
+    container.inspect(process, start_unit=None)
+    return container
+
+
+@pytest.mark.parametrize(
+    ("options", "is_refused"),
+    [({}, True), ({"has_tasks": True}, False), ({"while_stopped": {"--reboot": "reboot"}}, False)],
+    ids=["no tasks", "tasks", "reboot"],
+)
+def test_temporary_container_is_only_a_warning_if_a_task_may_create_it(options, is_refused):
+    shell = quadlet_shell(is_temporary=True, mounts=[DATA_MOUNT])
+    search = query_output(java_lines(PID), ["container yes"])
+    shell.responses[query_script("search", "", DEFAULT_PATTERN)] = (0, search)
+    for program in ("podman", "reboot"):
+        shell.responses[f"sh -c 'command -v {program}'"] = (0, f"/usr/bin/{program}")
+    readiness = Host(shell, "podman stop kafka", "podman start kafka", **options).preflight(None)
+
+    (removal,) = readiness.problems if is_refused else readiness.warnings
+    assert removal.code == "command-cannot-work"
+    assert removal.is_urgent is not is_refused
+    assert is_refused or not readiness.problems
+
+
+@pytest.mark.parametrize(("verb", "is_refused"), [("start", True), ("run", False)])
+def test_unit_that_runs_a_new_container_may_repair_what_a_task_deployed(verb, is_refused):
+    """The new container may have an image that accepts the settings."""
+    shell = quadlet_shell(commands=["ExecStop podman stop", f"ExecStart podman {verb}"])
+    query = ("container_configuration", "podman", "kafka", PID, "", PROPERTIES_FILE)
+    shell.responses[query_script(*query, FILE_MOUNT["Source"], "yes")] = (
+        0,
+        query_output([REJECTED_CONFIGURATION]),
+    )
+    host = Host(shell, "systemctl stop kafka", "systemctl start kafka", has_tasks=True)
+    host.preflight(jvm=None)
+
+    assert bool(host.read_configuration(jvm=None).broken) is is_refused
+    assert host.last_configuration.broken
+
+
 def test_volumes_are_unchecked_if_only_the_metadata_directory_is_known() -> None:
     shell = quadlet_shell(mounts=[FILE_MOUNT, DATA_MOUNT])
     query = query_script("container", "podman", PID)

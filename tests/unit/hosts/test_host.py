@@ -116,6 +116,7 @@ def test_preflight_detects_a_broken_configuration_and_changed_files(has_tasks: b
         "service kafka start",
         paths=["/etc/x"],
         has_tasks=has_tasks,
+        has_post_stop_tasks=has_tasks,
     )
 
     readiness = host.preflight(JVM)
@@ -124,7 +125,7 @@ def test_preflight_detects_a_broken_configuration_and_changed_files(has_tasks: b
     assert codes_of(readiness.problems) == ([] if has_tasks else ["configuration-broken"])
     assert codes_of(readiness.warnings) == (["configuration-broken"] if has_tasks else [])
     assert not readiness.unchecked
-    # The check right before the stop also ignores the rejection if there are tasks.
+    # The check right before the stop also ignores the rejection if there are post-stop tasks.
     assert bool(host.read_configuration(JVM).broken) is not has_tasks
     # Without a process, there is no start time to compare the file with.
     assert host.preflight(jvm=None).change is None

@@ -117,6 +117,21 @@ final class Node {
     }
 
     /**
+     * Return whether the running process certainly gets no further along a path than the check, which
+     * gets as far as {@code reached}. It may have its own mounts, or capabilities that hide its root.
+     */
+    boolean findsTheSame(Path path, Path reached) throws IOException {
+        Path root = process.resolve("root");
+        for (Path part = path; part != null; part = part.getParent()) {
+            Path inProcess = Paths.get(root + part.toString());
+            if (Files.exists(inProcess)) {
+                return Files.isSameFile(inProcess, reached);
+            }
+        }
+        return false;
+    }
+
+    /**
      * Return whether a relative path certainly leads to nothing. A start script may leave the unit's
      * working directory, so the path must also be missing from that of the running process.
      */

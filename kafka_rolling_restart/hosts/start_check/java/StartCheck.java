@@ -235,7 +235,9 @@ public final class StartCheck {
         } else if (needsFormat && Files.notExists(meta)) {
             problem = "is not formatted (see `kafka-storage.sh format`)";
         }
-        if (!problem.isEmpty()) {
+        if (problem.isEmpty()) {
+            DirectoryAccess.report(directory, node, response);
+        } else {
             String pattern = "(metadata[.])?log[.]dirs?|(node|broker)[.]id";
             sayFailure("broken", pattern, "the log directory " + directory + " " + problem);
         }

@@ -321,6 +321,15 @@ def test_rejected_key_store_is_checked_again_although_no_file_changed(node: Fake
     assert node.check(PASSING_OUTPUT, rejected_result).tls.listeners == ()
 
 
+def test_jars_that_are_only_in_the_environment_are_not_called_unreadable(node: FakeNode) -> None:
+    with node_process(node.java, "kafka.Kafka", node.properties) as pid:
+        output = run_query("sh", "configuration", pid, "", "service", "")
+    result = judge_configuration(output, Configuration())
+
+    assert "with -cp instead of CLASSPATH" in result.unchecked[0]
+    assert not result.failures
+
+
 def test_unreadable_properties_file_is_unchecked(node: FakeNode) -> None:
     node.properties.unlink()
     assert "cannot be read" in node.check(PASSING_OUTPUT).unchecked[0]
@@ -459,6 +468,13 @@ def check_with_old_java(node: FakeNode, unit: str) -> Configuration:
             False,
             False,
             id="an environment file selects the new Java",
+        ),
+        pytest.param(
+            "EnvironmentFile={directory}/defaults (ignore_errors=yes)",
+            True,
+            False,
+            False,
+            id="an environment file of systemd 219 selects the new Java",
         ),
         pytest.param(
             "Environment=JAVA_HOME={directory}",
