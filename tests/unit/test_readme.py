@@ -42,7 +42,7 @@ apt-get: --allow-change-held-packages --allow-downgrades --download-only
 node_exporter: --collector
 systemctl: --all
 ansible-playbook: --limit
-docker and podman: --format --stop-timeout --volumes
+docker and podman: --format --rm --stop-timeout --volumes
 Kafka's own tools: --command-config
 kafka-acls.sh: --add --allow-principal --cluster --group --operation --topic --list --principal
 kafka-features.sh: --feature --release-version
