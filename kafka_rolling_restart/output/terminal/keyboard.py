@@ -124,6 +124,8 @@ class Keyboard:
         poller.register(self._terminal, select.POLLIN)
         if not poller.poll(1000) or self._released or not self._is_open:
             return ""
+        if termios.tcgetattr(self._terminal)[tty.LFLAG] & termios.ICANON:
+            return ""  # after `bg`, that input was for the shell, and a read would wait for a line
         # without the lock: if another program reads the key first, this waits
         pressed = os.read(self._terminal, 64).decode("ascii", "ignore").lower()  # Caps Lock
         # Ignore escape sequences: if a killed program has left mouse reports on, a click at column
