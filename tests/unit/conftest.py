@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
+from tests.support.effort import IS_FULL
 from tests.support.local.task_files import task_directory
 from tests.support.real_home import RealHome
 from tests.support.sleeps import Sleeps
@@ -69,7 +70,8 @@ def real_home() -> RealHome:
     return RealHome()
 
 
-@pytest.fixture(autouse=True)
+@pytest.fixture(autouse=IS_FULL)
 def no_real_ssh_files(real_home: RealHome) -> Iterator[None]:
+    """Only in the full run, because an audit hook slows down every test."""
     yield
     real_home.check()

@@ -93,14 +93,17 @@ def test_unreadable_file_is_refused_if_the_unit_keeps_its_user(host, options):
     assert f"`chown {NODE_USER} {host.properties}`" in result.broken
 
 
+UNITS_THAT_MAY_DIFFER = [
+    pytest.param([], id="no user"),
+    pytest.param([ITS_UNIT, "SupplementaryGroups=root"], id="a new group"),
+    pytest.param([ITS_UNIT, "ExecStartPre=/bin/chown -R 4242 /etc/kafka"], id="chown"),
+    pytest.param([ITS_UNIT, "ExecStartPre=/usr/bin/confd"], id="another command"),
+]
+
+
 @pytest.mark.parametrize(
     "unit",
-    [
-        pytest.param([], id="no user"),
-        pytest.param([ITS_UNIT, "SupplementaryGroups=root"], id="a new group"),
-        pytest.param([ITS_UNIT, "ExecStartPre=/bin/chown -R 4242 /etc/kafka"], id="chown"),
-        pytest.param([ITS_UNIT, "ExecStartPre=/usr/bin/confd"], id="another command"),
-    ],
+    effort(UNITS_THAT_MAY_DIFFER[:1], full=UNITS_THAT_MAY_DIFFER),
 )
 def test_unreadable_file_is_a_warning_if_the_start_may_differ(host, unit):
     host.properties.chmod(0o600)
@@ -142,10 +145,12 @@ def test_missing_setpriv_is_not_taken_for_a_missing_path(host):
     assert "inaccessible" in host.send("disk_space", host.pid, "/missing")
 
 
+PRIVATE_PATHS = [("libs/kafka_2.13-4.4.0.jar", {}), ("libs", AS_NODE_USER)]
+
+
 @pytest.mark.parametrize(
     ("path", "login"),
-    [("libs/kafka_2.13-4.4.0.jar", {}), ("libs", AS_NODE_USER)],
-    ids=["a jar", "the directory"],
+    effort(PRIVATE_PATHS[:1], full=PRIVATE_PATHS),
 )
 def test_unreadable_jars_explain_a_missing_class(host, path, login):
     (host.directory / path).chmod(0o700)

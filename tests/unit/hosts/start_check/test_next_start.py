@@ -259,17 +259,20 @@ def test_file_outside_the_release_is_checked_although_the_unit_edits_it(host):
     assert host.check_unit(*unit, is_stopped=True).settings.values["file_content"] == content
 
 
+PRELUDES = [
+    ([f"ExecStart={SCRIPT_AND_FILE}", "ExecStartPre=/usr/bin/confd -onetime"], True),
+    ([f"ExecStart={SCRIPT_AND_FILE}", "ExecStartPre=/bin/mkdir -p /var/log/kafka"], False),
+    (["ExecStart=/usr/local/bin/run-kafka", "ExecStartPre=/usr/bin/confd -onetime"], True),
+    ([f"ExecStart={SCRIPT_AND_FILE}", "ExecStartPre=/bin/chown -R kafka /etc/kafka"], True),
+    ([f"ExecStart=/bin/sh -c confd -onetime && /TMP/new/{START_SCRIPT} $FILE"], True),
+    ([f"ExecStart=/usr/bin/taskset -c 0-3 {SCRIPT_AND_FILE}"], False),
+    (["ExecStart=/etc/init.d/kafka start", "ExecStartPre=/bin/sleep 5"], False),
+]
+
+
 @pytest.mark.parametrize(
     ("unit", "has_prelude"),
-    [
-        ([f"ExecStart={SCRIPT_AND_FILE}", "ExecStartPre=/usr/bin/confd -onetime"], True),
-        ([f"ExecStart={SCRIPT_AND_FILE}", "ExecStartPre=/bin/mkdir -p /var/log/kafka"], False),
-        (["ExecStart=/usr/local/bin/run-kafka", "ExecStartPre=/usr/bin/confd -onetime"], True),
-        ([f"ExecStart={SCRIPT_AND_FILE}", "ExecStartPre=/bin/chown -R kafka /etc/kafka"], True),
-        ([f"ExecStart=/bin/sh -c confd -onetime && /TMP/new/{START_SCRIPT} $FILE"], True),
-        ([f"ExecStart=/usr/bin/taskset -c 0-3 {SCRIPT_AND_FILE}"], False),
-        (["ExecStart=/etc/init.d/kafka start", "ExecStartPre=/bin/sleep 5"], False),
-    ],
+    effort(PRELUDES[:2], full=PRELUDES),
 )
 def test_command_that_runs_before_kafka_may_repair_its_files(host, unit, has_prelude):
     host.start_old_release()

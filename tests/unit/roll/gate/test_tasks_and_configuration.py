@@ -5,6 +5,7 @@ import pytest
 from kafka_rolling_restart.errors import ExitStatus
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, Schedule, TaskBehaviour
+from tests.support.effort import effort
 
 REJECTION = "check_broken Invalid value eight for configuration num.io.threads"
 ROOTS_DIRECTORY = "check_unwritable_dir /data/new\nuser kafka"
@@ -39,15 +40,18 @@ def warnings_of(world):
     return [line for line in world.console.errors if "[configuration-broken]" in line]
 
 
+OPTIONS_THAT_REPAIR_NOTHING = [
+    [],
+    ["--after-start", "true"],
+    ["--reboot"],
+    ["--start-command", "sudo supervisorctl start kafka"],
+    ["--start-command", "docker compose -f /srv/kafka.yml start"],
+]
+
+
 @pytest.mark.parametrize(
     "options",
-    [
-        [],
-        ["--after-start", "true"],
-        ["--reboot"],
-        ["--start-command", "sudo supervisorctl start kafka"],
-        ["--start-command", "docker compose -f /srv/kafka.yml start"],
-    ],
+    effort(OPTIONS_THAT_REPAIR_NOTHING[:1], full=OPTIONS_THAT_REPAIR_NOTHING),
     ids=" ".join,
 )
 def test_broker_is_not_stopped_if_nothing_can_repair_its_file(roll, options):
