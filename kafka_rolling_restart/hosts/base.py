@@ -31,7 +31,7 @@ class LastLogErrors:
         """The errors as sentences with a space before each, or nothing."""
         if self.problem:
             return f" Cannot read its log: {self.problem}."
-        text = f" Its log says: {' | '.join(self.lines)}." if self.lines else ""
+        text = f" Its log says: {' | '.join(self.lines).removesuffix('.')}." if self.lines else ""
         if self.journal_command:
             text += f" Its journal may show the cause: `{self.journal_command}`."
         return text

@@ -258,6 +258,10 @@ def test_invalid_host_clock_is_tolerated(clock: str) -> None:
     )
 
 
+def test_last_error_ends_with_one_period() -> None:
+    assert str(LastLogErrors((BIND_ERROR,))).endswith(": in use.")
+
+
 def test_failing_log_command_is_reported() -> None:
     output = log_response("sudo: a password is required", "command")
     errors = parse_log(f"status 1\n{output}", since_s=3.0)
