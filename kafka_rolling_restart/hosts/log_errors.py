@@ -16,7 +16,8 @@ READ_CHARS = 4000  # characters of each that are read: a line may be huge
 MOMENT = re.compile(r"(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d:\d\d)")
 STAMP = re.compile(r"\s*\[?\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d[^\s\]]*\]?\s*")
 COLOUR = re.compile(r"\x1b\[[\d;]*m")
-FRAME = re.compile(r"\s*(?:at\s+[\w.$<>/@]+\(|\.\.\. \d+ (?:more|common))")
+# a line of a stack trace, or of the native one that a JVM prints when it aborts
+FRAME = re.compile(r"\s*(?:at\s+[\w.$<>/@]+\(|\.\.\. \d+ (?:more|common)|[VC]  \[)")
 ERROR = re.compile(
     r"\b(?:FATAL|ERROR|SEVERE)\b|(?:Exception|Error)\b|Caused by:|Unrecognized VM option"
     r"|Could not |No space left|OutOfMemory"
@@ -30,8 +31,13 @@ WITHOUT_REASON = re.compile(
 AFTER_JVM_REASON = "Error: Could not create the Java Virtual Machine"
 BEFORE_JVM_REASON = "Error occurred during initialization of"
 ENTRY = re.compile(r"\b(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\b")  # the first line of one
-FATAL_ENTRY = re.compile(r"\bFATAL\b|\bERROR\b.* [Ff]atal ")
+# Kafka exits after these. Its embedded clients also call errors fatal, but it survives those.
+FATAL_ENTRY = re.compile(
+    r"\bFATAL\b|\bERROR\b.*(?:Fatal error during .*startup|Encountered fatal fault"
+    r"|Exiting Kafka due to fatal|Shutdown broker because|Halting (?:Kafka|broker|because))"
+)
 FIRST_ENTRY = "kafka.Log4jController"  # every start first logs that it has registered this MBean
+MIN_RESTART_TIME = timedelta(seconds=2)  # from a fatal error to the first warning of the next start
 STACK_TRACE = re.compile(r"Caused by:|(?:\w+[.])+[\w$]+Exception\b")
 VALUE_OF_SECRET = re.compile(
     r"(?i)(Invalid value ).{1,2000}?( for configuration \S*(?:passw|secret|jaas|token|credential))"
@@ -167,19 +173,30 @@ def find_errors(lines: Iterable[str]) -> Sequence[str]:
     return chosen
 
 
-def _without_shutdown(lines: Iterable[str]) -> Iterator[str]:
+def _without_shutdown(lines: Sequence[str]) -> Iterator[str]:
     """Leave out the entries that follow a fatal error, until the next start. A node that shuts down
     logs further exceptions, at any level, which would push out the cause."""
-    is_exiting = False
+    shows_starts = any(" INFO " in line for line in lines)  # at level WARN, a start logs nothing
+    fatal_line = ""
     is_skipped = False
     for line in lines:
         if not STACK_TRACE.match(line):  # that belongs to the entry above it
-            is_fatal = bool(FATAL_ENTRY.search(line))
-            is_exiting = is_fatal or (is_exiting and FIRST_ENTRY not in line)
+            if FIRST_ENTRY in line or not (shows_starts or _follows_closely(line, fatal_line)):
+                fatal_line = ""
             # a line without a level comes from the JVM or a script
-            is_skipped = is_exiting and not is_fatal and bool(ENTRY.search(line))
+            is_skipped = bool(fatal_line and ENTRY.search(line))
+            if FATAL_ENTRY.search(line):
+                fatal_line = line
+                is_skipped = False
         if not is_skipped:
             yield line
+
+
+def _follows_closely(line: str, earlier_line: str) -> bool:
+    """Return whether both lines have a time, and are too close to come from different starts."""
+    moment = _moment(line[:100])
+    earlier = _moment(earlier_line[:100])
+    return moment is not None and earlier is not None and moment - earlier < MIN_RESTART_TIME
 
 
 def _newest(lines: list[str], clock: str, since_s: float) -> list[str]:

@@ -143,10 +143,9 @@ def test_reason_why_the_jvm_rejects_its_options_is_shown(output: str, reason: st
     assert find_errors(prefix + line for line in attempt.split("\n") if line) == [prefix + reason]
 
 
+RECORDED_LOGS = Path(__file__).parents[2] / "support/samples/logs"
 # The end of the log of a combined node of Kafka 3.9.1, with a log directory that root has formatted
-LATE_FAILURE_LOG = (
-    Path(__file__).parents[2] / "support/samples/logs/combined-3.9-access-denied.txt"
-).read_text()
+LATE_FAILURE_LOG = (RECORDED_LOGS / "combined-3.9-access-denied.txt").read_text()
 START_ENTRY = "[2026-12-31 03:28:09,074] INFO Registered kafka:type=kafka.Log4jController MBean"
 INVALID_LEVEL = f"{EXCEPTION}Invalid value x for configuration y: must be one of: INFO, DEBUG"
 
@@ -169,6 +168,33 @@ def test_errors_of_the_shutdown_do_not_push_out_the_cause() -> None:
 )
 def test_errors_of_the_next_start_are_shown(later_lines: list[str], last_error: str) -> None:
     assert find_errors([*LATE_FAILURE_LOG.splitlines(), *later_lines])[-1] == last_error
+
+
+ALL_DIRS_FAILED = "ERROR Shutdown broker because all log dirs in /data have failed"
+DISK_ERROR = "ERROR Error while writing to checkpoint file /data/recovery-point-offset-checkpoint"
+
+
+def test_errors_after_a_fatal_error_of_an_embedded_client_are_shown() -> None:
+    survived = "ERROR [Producer clientId=reporter] Aborting producer batches due to fatal error"
+    entries = [survived, DISK_ERROR, ALL_DIRS_FAILED]
+    lines = [START_ENTRY, *(f"[2026-12-31 03:28:10,000] {entry}" for entry in entries)]
+
+    assert find_errors(lines) == entries
+
+
+@pytest.mark.parametrize("error", [DISK_ERROR, ALL_DIRS_FAILED])
+def test_next_start_is_recognized_by_its_time_at_log_level_warn(error: str) -> None:
+    first_start = [line for line in LATE_FAILURE_LOG.splitlines() if " INFO " not in line]
+
+    assert "AccessDeniedException" in find_errors(first_start)[-1]
+    assert find_errors([*first_start, f"[2026-12-31 03:28:11,000] {error}"])[-1] == error
+
+
+def test_failing_agent_shows_its_cause_instead_of_a_native_frame() -> None:
+    errors = find_errors((RECORDED_LOGS / "jolokia-agent-java-17.txt").read_text().splitlines())
+
+    assert 'Caused by: java.lang.NumberFormatException: For input string: "abc"' in errors
+    assert not any("libjvm.so" in line for line in errors)
 
 
 KEYSTORE_LOG = """\
