@@ -60,16 +60,20 @@ def report_earliest_expiry(roll: Roll, ready: Mapping[int, Readiness]) -> None:
 
 def require_usable_stores(roll: Roll, node: Broker) -> None:
     """Raise `EndedEarly` if the node could not serve with its stores after a restart, according to
-    the check of its configuration that has just run."""
+    the check of its configuration that has just run. Only warn if a task may still repair them."""
     tls = roll.hosts[node.id].last_configuration.tls
-    if tls.may_change:
-        return
-    if judge_node(tls).problems:
-        in_effect = _as_in_effect(node, tls, read_running_settings(roll, node))
-        if problems := judge_node(in_effect).problems:
-            raise EndedEarly(f"{node} was not stopped: {problems[0].text}", code=problems[0].code)
-    before = roll.tls_in_preflight.get(node.id, NodeTls())
-    _warn_if_unchecked(roll, node, find_newly_unchecked(before, tls), "before its stop")
+    verdict = judge_node(tls)
+    if verdict.problems or verdict.left_to_tasks:
+        verdict = judge_node(_as_in_effect(node, tls, read_running_settings(roll, node)))
+    if verdict.problems:
+        problem = verdict.problems[0]
+        raise EndedEarly(f"{node} was not stopped: {problem.text}", code=problem.code)
+    for warning in verdict.left_to_tasks:
+        key = f"{node.id} {warning.text}"
+        roll.warn_once(warning.text, roll.label(node), code=warning.code, key=key, is_urgent=True)
+    if not tls.may_change:
+        before = roll.tls_in_preflight.get(node.id, NodeTls())
+        _warn_if_unchecked(roll, node, find_newly_unchecked(before, tls), "before its stop")
 
 
 def require_valid_certificates(roll: Roll, batch: Sequence[Broker]) -> None:

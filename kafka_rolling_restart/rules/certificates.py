@@ -50,6 +50,8 @@ class TlsVerdict:
     warnings: tuple[Problem, ...] = ()
     unchecked: tuple[str, ...] = ()
     """The reasons why stores were not checked."""
+    left_to_tasks: tuple[Problem, ...] = ()
+    """Those of the warnings that would be problems if no task could change the stores."""
 
 
 @dataclass(frozen=True, order=True)
@@ -75,7 +77,7 @@ def judge_node(tls: NodeTls, peers: Collection[NodeTls] = ()) -> TlsVerdict:
                 unchecked.append(f"{store.name} is too large to compare with other nodes")
         if listener.key_store and listener.key_store.certificates and not _chain(listener):
             unchecked.append(f"{listener.key_store.name} has a certificate that we cannot parse")
-    problems, warnings = [], []
+    problems, warnings, left_to_tasks = [], [], []
     for (problem, is_fatal), names in listeners_of.items():
         text = f"{_listeners(names)}: {problem.text}"
         if not is_fatal:
@@ -83,10 +85,16 @@ def judge_node(tls: NodeTls, peers: Collection[NodeTls] = ()) -> TlsVerdict:
         elif tls.may_change:
             text += ". Make sure that a task or --while-stopped fixes this before the start"
             warnings.append(replace(problem, text=text))
+            left_to_tasks.append(warnings[-1])
         else:
             text += ". Fix this first, or skip this check with --no-configuration-check"
             problems.append(replace(problem, text=text))
-    return TlsVerdict(tuple(problems), tuple(warnings), tuple(dict.fromkeys(unchecked)))
+    return TlsVerdict(
+        problems=tuple(problems),
+        warnings=tuple(warnings),
+        unchecked=tuple(dict.fromkeys(unchecked)),
+        left_to_tasks=tuple(left_to_tasks),
+    )
 
 
 def find_newly_invalid(before: NodeTls, after: NodeTls) -> str:

@@ -132,6 +132,18 @@ def test_store_that_a_task_may_replace_is_not_judged_before_the_restart(tmp_path
     assert world.console.errors == []
 
 
+def test_expired_certificate_that_a_task_may_replace_gets_a_warning_before_the_stop(tmp_path):
+    authority = CertificateAuthority(tmp_path)
+    tls = node_tls_with(chain_of(authority.issue("valid")), time.time())
+    expired = Store("the key store", certificates=chain_of(authority.issue("expired", days=-1)))
+    world = TlsWorld(replace(tls, listeners=(TlsListener("A", expired),)), tls)
+
+    assert world.run().exit_code == 0
+
+    warnings = [line for line in world.console.errors if "[certificate-not-valid]" in line]
+    assert len(warnings) == 4
+
+
 def test_plan_reports_the_earliest_expiry(tmp_path):
     tls = node_tls_with(chain_of(CertificateAuthority(tmp_path).issue("broker")), time.time())
     world = TlsWorld(tls, tls)

@@ -112,3 +112,4 @@ def test_key_store_that_fails_every_handshake_is_treated_alike(roll, kind, stopp
     world, _exit_code = roll(kind=kind, after="check_listener A server\ncheck_rejection no")
 
     assert world.stopped_ids == stopped_ids
+    assert "listener A: Kafka would fail to start: no" in warnings_of(world)[0]  # despite --quiet
