@@ -1,5 +1,6 @@
 """Upgrades from a tarball, where server.properties is inside the release."""
 
+import re
 import shlex
 import shutil
 import time
@@ -9,7 +10,8 @@ import pytest
 from tests.lab.command import ExitCode
 from tests.lab.jars import fetch_jars
 from tests.support.clusters.systemd_runs import temporarily_edited
-from tests.support.readers.manual import recipe_block
+from tests.support.readers.manual import page, recipe_block
+from tests.support.samples.certificates import CertificateAuthority
 
 from . import units
 from .rootfs import OPERATOR, SERVICE_USER
@@ -236,13 +238,25 @@ def test_broker_is_stopped_again_if_the_new_release_started_without_its_retentio
     assert releases.roll().exit_code == 0
 
 
-def test_documented_tarball_recipe_upgrades_a_broker(releases):
+def with_tls_listener(properties):
+    properties = re.sub("(?m)^listeners=", r"\g<0>LOCAL://127.0.0.1:9094,", properties)
+    properties = re.sub("(?m)^listener.security.protocol.map=", r"\g<0>LOCAL:SSL,", properties)
+    store = f"ssl.keystore.type=PEM\nssl.keystore.location={LINK}/config/ssl/broker.pem\n"
+    return properties + store
+
+
+def test_documented_tarball_recipe_upgrades_a_broker(releases, tmp_path):
     """The test runs the tarball commands from upgrade.rst, which must upgrade the broker from Kafka
-    4.1 to 4.4. It replaces /opt with /srv in them, because other tests use /opt/kafka."""
+    4.1 to 4.4. It replaces /opt with /srv in them, because other tests use /opt/kafka. The broker
+    has a TLS listener, whose private key store is in the release."""
 
     def recipe(containing):
         return recipe_block(containing, "upgrade.rst").replace("/opt", "/srv")
 
+    key_store = CertificateAuthority(tmp_path).issue("broker", "127.0.0.1").read_text()
+    releases.write(f"{OLD}/config/ssl/broker.pem", key_store, 0o600)
+    releases.system.run(f"chown -R {SERVICE_USER} {OLD}/config/ssl && chmod 700 {OLD}/config/ssl")
+    releases.write(f"{OLD}/{PROPERTIES}", with_tls_listener(releases.full_properties))
     releases.start_old_release("link")
     # The tarball has Kafka's sample settings, which the recipe must replace with the broker's.
     releases.write_new_properties("log.dirs=/tmp/kraft-combined-logs\nlog.retention.hours=168\n")
@@ -250,6 +264,8 @@ def test_documented_tarball_recipe_upgrades_a_broker(releases):
     options = "-I 'gzip -1' --exclude logs --transform s,^kafka-4.4,kafka_2.13-4.4.0,"
     releases.system.run(f"tar -cf /kafka_2.13-4.4.0.tgz {options} -C /srv kafka-4.4")
     releases.system.run(f"set -e; cd /\n{recipe('tar -xzf')}")
+    copy = re.search("``([^`]*)`` for a directory", page("upgrade.rst"))[1]
+    releases.system.run(f"{copy} {LINK}/config/ssl /srv/kafka_2.13-4.4.0/config/")
     arguments = shlex.split(recipe("ln -sfn").replace("\\\n", " "))
 
     result = releases.roll(*arguments[arguments.index("--watch-clients") :])
