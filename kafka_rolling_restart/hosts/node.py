@@ -19,6 +19,7 @@ from kafka_rolling_restart.model.broker import Broker
 if TYPE_CHECKING:
     from kafka_rolling_restart.hosts.ssh.client import SshHost
 
+BEFORE_STOP = "--before-stop"
 REBOOT = "--reboot"
 
 

@@ -116,7 +116,7 @@ class HostPreflight:
         profile = self._make_profile(units, process, is_visible, visible_jvm)
 
         configuration = self._start_check.check_running(visible_jvm, profile.program)
-        if configuration.broken and self._node.has_tasks:  # a task may be the fix
+        if configuration.broken and self._start_check.may_be_repaired_after_preflight:
             text = may_not_start(configuration, self._start_check.may_be_repaired)
             warnings.append(Problem(text, code="configuration-broken"))
         elif configuration.broken:
@@ -137,7 +137,8 @@ class HostPreflight:
                 problems.append(outdated)
 
         if removal := self._node.container.find_removal():
-            if self._node.has_tasks or self._node.reboots:  # either may create a new container
+            may_be_created = self._node.has_tasks or self._node.reboots
+            if may_be_created or not self._start_check.is_enabled:
                 warnings.append(replace(removal, is_urgent=True))
             else:
                 problems.append(removal)

@@ -47,6 +47,9 @@ listener.security.protocol.map=A:SSL,B:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTRO
 ZOOKEEPER = """broker.id=1
 zookeeper.connect=127.0.0.1:12181
 listener.security.protocol.map=A:SSL,B:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT"""
+CONTROLLER = """process.roles=controller
+listeners=CONTROLLER://{address}
+controller.quorum.voters=1@{address}"""
 PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule"
 PROVIDER = "org.apache.kafka.common.config.provider"
 # These are fragments of server.properties. `FakeNode.check` replaces {address} with the node's
@@ -685,11 +688,7 @@ def test_stray_directory_is_ignored_where_kafka_loads_no_partitions(node):
     partitions from neither, so the check must not report data/lost+found."""
     (node.directory / "data/lost+found").mkdir()
     (node.directory / "empty/meta.properties").write_text("version=1\nnode.id=1\n")
-    controller = (
-        "process.roles=controller\nlisteners=CONTROLLER://{address}\n"
-        "controller.quorum.voters=1@{address}"
-    )
-    for lines in (controller, "log.dirs={dir}/empty\nmetadata.log.dir={dir}/data"):
+    for lines in (CONTROLLER, "log.dirs={dir}/empty\nmetadata.log.dir={dir}/data"):
         assert node.check(lines) == "ok"
         assert node.start_check.result.stray_dirs == ()
 
@@ -811,6 +810,18 @@ def test_store_must_be_readable_by_the_nodes_user(node, public_jars):
     assert node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/broker.pem") == "ok"
 
 
+@needs_root
+def test_store_of_the_units_next_user_is_unchecked_instead_of_refused(node, public_jars):
+    node.start(classpath=public_jars, user=OTHER_USER, group=OTHER_USER, extra_groups=[])
+    systemctl = node.directory / "bin/systemctl"
+    systemctl.parent.mkdir()
+    systemctl.write_text("#!/bin/sh\necho User=nobody")
+    systemctl.chmod(0o755)
+    node.process_query.unit = "kafka"
+
+    assert node.check(TLS_LISTENER, f"{PEM_KEY_STORE}/broker.pem").startswith("unchecked")
+
+
 def start_as_other_user(node, public_jars):
     """Start the node as the owner of data/. Return a new directory that root has formatted."""
     subprocess.run(["chown", "-R", str(OTHER_USER), node.directory / "data"], check=True)
@@ -858,8 +869,22 @@ def test_log_directory_must_be_usable_by_the_nodes_user(node, public_jars, setup
         (warning,) = warnings()
         assert f"the user {OTHER_USER} {reason} the log directory {new}," in warning
         for fix in re.findall("`(.*?)`", warning):
-            subprocess.run(fix.replace("o+x", f"o+x {new.parent}"), shell=True, check=True)
+            subprocess.run(fix.replace("a+x", f"a+x {new.parent}"), shell=True, check=True)
     assert warnings() == ()
+
+
+@needs_root
+@pytest.mark.parametrize("has_metadata_directory", [True, False])
+def test_controller_needs_to_write_only_to_its_metadata_directory(
+    node, public_jars, has_metadata_directory
+):
+    roots_directory = start_as_other_user(node, public_jars)
+    lines = [CONTROLLER, f"log.dirs={roots_directory}"]
+    if has_metadata_directory:
+        lines.append("metadata.log.dir={dir}/data")
+
+    assert node.check(*lines) == "ok"
+    assert bool(node.start_check.result.denials) is not has_metadata_directory
 
 
 def formatting_script(node):

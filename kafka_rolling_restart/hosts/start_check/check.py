@@ -7,7 +7,7 @@ from dataclasses import replace
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import Unchecked
 from kafka_rolling_restart.hosts.facts import QUERY_TIMEOUT_S, parse
-from kafka_rolling_restart.hosts.node import HostedNode
+from kafka_rolling_restart.hosts.node import BEFORE_STOP, HostedNode
 from kafka_rolling_restart.hosts.start_check.listeners import needs_served, with_served
 from kafka_rolling_restart.hosts.start_check.response import (
     SETTINGS,
@@ -40,14 +40,14 @@ class StartCheck:
     def __init__(self, node: HostedNode, is_enabled: bool) -> None:
         self._node = node
         self._queries = node.owner_queries
-        self._is_enabled = is_enabled
+        self.is_enabled = is_enabled
         self._launch: tuple[str, ...] = ()  # see `launch` in start_check.sh
         self.result = unchecked_because(NOT_VISIBLE if is_enabled else NOT_WANTED)
         """What the last check has found."""
 
     def check_running(self, jvm: Jvm | None, program: str) -> Configuration:
         """Check a running node, which ``program`` starts."""
-        if not self._is_enabled:
+        if not self.is_enabled:
             return self.result
         try:
             output = self._send_check(jvm, program)
@@ -75,6 +75,12 @@ class StartCheck:
             return Configuration()
         self.result = replace(result, tls=replace(result.tls, may_change=False))
         return self.result
+
+    @property
+    def may_be_repaired_after_preflight(self) -> bool:
+        """Whether a task or --before-stop may still repair what the preflight has found."""
+        has_command = BEFORE_STOP in self._node.while_stopped
+        return self._node.has_tasks or (has_command and self.result.before_stop_may_fix)
 
     @property
     def may_be_repaired(self) -> bool:

@@ -25,6 +25,11 @@ unit_property() {
         sed -n "s/ ; ignore_errors=.*//; s/^$2={ path=[^ ]* ; argv\[\]=/$2=/; s/^$2=//p"
 }
 
+# list_environment_files: print the paths in the output of `systemctl show`. In 219, the name is singular.
+list_environment_files() {
+    sed -En 's/^EnvironmentFiles?=([^ ]+).*/\1/p'
+}
+
 # is_plain WORD: has a word no variable, quote, wildcard or other special character?
 is_plain() {
     case $1 in "" | *[!-A-Za-z0-9_./:,=@+]*) return 1 ;; esac
@@ -206,11 +211,16 @@ is_new_file() {
 # takes_file_as_it_is UNIT: will the next start certainly open `$unit_file` as we see it? A unit may generate
 # it, or mount it.
 takes_file_as_it_is() {
-    [ -n "$unit_file" ] && [ -z "$has_rebooted$unit_prelude" ] || return 1
-    mounts=$(systemctl show -p PrivateTmp -p RootDirectory -p RootImage -p BindPaths -p BindReadOnlyPaths "$1.service")
-    case $unit_file:$mounts in
-        /run/* | /tmp/*PrivateTmp=yes* | /var/tmp/*PrivateTmp=yes* | *=/* | *=-/*) return 1 ;;
+    [ -n "$unit_file" ] && [ -z "$has_rebooted$unit_prelude" ] && ! has_own_mounts "$1" || return 1
+    case $unit_file in
+        /run/*) return 1 ;;
+        /tmp/* | /var/tmp/*) [ "$(unit_property "$1" PrivateTmp)" != yes ] ;;
     esac
+}
+
+# has_own_mounts UNIT: may the next process have other files than the host at any path?
+has_own_mounts() {
+    systemctl show -p RootDirectory -p RootImage -p BindPaths -p BindReadOnlyPaths "$1.service" | grep -Eq '=-?/'
 }
 
 # is_missing PATH: only the error of `stat` counts, because bash has the same words for a missing program
@@ -231,10 +241,8 @@ is_denied() {
         exit 1' "$process" "$@"
 }
 
-# keeps_permissions UNIT: does the unit start the node with the user and groups of the running process, and
-# without changing who may read a file?
-keeps_permissions() {
-    ! changes_permissions "$1" || return 1
+# keeps_user UNIT: does the unit start the node with the user and groups of the running process?
+keeps_user() {
     unit_user=$(unit_property "$1" User)
     [ "$unit_user" = "${owner%% *}" ] || [ "$(id -u -- "${unit_user:-root}")" = "${owner%% *}" ] || return 1
     for unit_group in $(unit_property "$1" Group) $(unit_property "$1" SupplementaryGroups); do
@@ -268,7 +276,7 @@ find_next_file() {
         return 1
     elif is_denied "${unit_file:-$2}"; then
         say_user
-        if takes_file_as_it_is "$1" && keeps_permissions "$1"; then
+        if takes_file_as_it_is "$1" && keeps_user "$1" && ! changes_permissions "$1"; then
             say forbidden yes
             return 1
         fi

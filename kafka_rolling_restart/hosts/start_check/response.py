@@ -30,6 +30,7 @@ JAVA_FAILURE = "the check failed: "  # how StartCheck.java marks an error of its
 MISSING_CLASS = re.compile("ClassNotFoundException|NoClassDefFoundError")
 PRIVATE_JAVA = "the SSH user cannot run the node's Java"
 DENIED_JARS = "the node's user cannot read Kafka's jars"
+LAUNCH_UNFINISHED = "the check of its unit's Java and JVM options did not finish"
 PACKAGES = {  # of the programs that start_check.sh may report as lacking
     "flock": "util-linux",
     "setpriv": "util-linux",
@@ -49,13 +50,17 @@ class Configuration:
     """Whether a node could start again with its configuration."""
 
     broken: str = ""
-    """The reason why it could not, as Kafka reports it."""
+    """The reason why it could not, as Kafka or Java reports it."""
+    before_stop_may_fix: bool = False
+    """Whether that reason is only the launch of Java, or the permissions of the properties file."""
+    launch_doubts: tuple[str, ...] = ()
+    """Reasons why Java would not start, unless the unit or an edited start script corrects them."""
     doubts: tuple[str, ...] = ()
     """Failures that depend on the environment, which may differ at the next start."""
     stray_dirs: tuple[str, ...] = ()
     """Directories in ``log.dirs`` whose names Kafka rejects. A long list ends with "and N more"."""
     denials: tuple[str, ...] = ()
-    """A warning for each path that the node needs, and that its user cannot use."""
+    """A warning for each path that the node needs, and that its next user may be unable to use."""
     has_prelude: bool = False
     """Whether the node's unit runs a command before Kafka that may repair its files."""
     unchecked: tuple[str, ...] = ()
@@ -78,21 +83,39 @@ class Configuration:
 
 
 def judge_configuration(output: str, before: Configuration, started_ms: int = 0) -> Configuration:
-    """Interpret the response to `configuration`. If nothing has changed, return ``before`` with the
-    host's current time. ``started_ms`` is when the node's process started."""
+    """Interpret the response to `configuration`. If no file has changed, Kafka's verdict is that of
+    ``before``. ``started_ms`` is when the node's process started."""
     values = dict(parse(output))
     mark = values.get("mark", "")
     now = float(values["clock"]) if values.get("clock", "").isdecimal() else 0.0
     if mark and mark == before.mark:
-        return replace(before, tls=replace(before.tls, now=now))
-    configuration = _judge_new_check(output, now, started_ms)
-    denials = describe_denials(parse(output))
-    return replace(
-        configuration,
-        denials=denials,
-        has_prelude="prelude" in values,
-        mark="" if denials else configuration.mark,  # the fingerprint does not cover those paths
-    )
+        verdict = replace(before, tls=replace(before.tls, now=now))
+    else:
+        verdict = _judge_new_check(output, now, started_ms)
+    verdict = replace(verdict, has_prelude="prelude" in values)
+    configuration = _with_launch(replace(verdict, denials=describe_denials(parse(output))), output)
+    # The fingerprint covers neither those paths nor the launch, so such a result must not be kept.
+    return configuration if configuration == verdict else replace(configuration, mark="")
+
+
+def _with_launch(configuration: Configuration, output: str) -> Configuration:
+    """Add the findings of `unit_launch.sh`."""
+    pairs = java_lines(output)
+    configuration = replace(configuration, launch_doubts=_values(pairs, "launch_doubt"))
+    if reasons := _values(pairs, "launch_broken"):
+        return replace(
+            configuration,
+            broken="; ".join(filter(None, (configuration.broken, *reasons))),
+            before_stop_may_fix=configuration.before_stop_may_fix or not configuration.broken,
+        )
+    # If Kafka's check did not run either, its reason explains both.
+    if "launch_unfinished" in dict(parse(output)) and configuration.settings is not None:
+        return replace(
+            configuration,
+            unchecked=(*configuration.unchecked, LAUNCH_UNFINISHED),
+            failures=(*configuration.failures, LAUNCH_UNFINISHED),
+        )
+    return configuration
 
 
 def _judge_new_check(output: str, now: float, started_ms: int) -> Configuration:
@@ -102,7 +125,8 @@ def _judge_new_check(output: str, now: float, started_ms: int) -> Configuration:
     if "missing" in values:
         return Configuration(broken=f"its unit names the file {path}, which does not exist")
     if "forbidden" in values:
-        return Configuration(broken=describe_forbidden_file(values["user"], path))
+        reason = describe_forbidden_file(values["user"], path)
+        return Configuration(broken=reason, before_stop_may_fix=True)
     pairs = java_lines(output)
     if too_old := _describe_old_java(pairs):
         return Configuration(broken=too_old)
@@ -251,7 +275,7 @@ def may_not_start(configuration: Configuration, is_stopped_anyway: bool) -> str:
 
 def find_warnings(configuration: Configuration) -> tuple[Problem, ...]:
     """Return what may make the start fail, but is no reason to refuse the restart."""
-    urgent = list(configuration.denials)
+    urgent = [*configuration.denials, *map(_may_be_corrected, configuration.launch_doubts)]
     if configuration.stray_dirs:
         urgent.append(_describe_stray_dirs(configuration))
     texts = [*map(_depends_on_environment, configuration.doubts), *urgent]
@@ -265,6 +289,13 @@ def _describe_stray_dirs(configuration: Configuration) -> str:
         "it would fail to start, because Kafka rejects any directory in log.dirs that is not named "
         f"like a partition: {', '.join(configuration.stray_dirs)}. Move each one out of the log "
         "directory before this broker is restarted, or the broker will stay DOWN"
+    )
+
+
+def _may_be_corrected(doubt: str) -> str:
+    return (
+        f"it may fail to start: {doubt}. Fix this before its turn, unless its edited start script "
+        "or an earlier command of its unit corrects it"
     )
 
 

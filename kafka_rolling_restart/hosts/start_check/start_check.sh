@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs the classes in java/, which ask Kafka whether a node would start. `facts.py` sends this script after
-# `look.sh` and `next_start.sh`, whose functions and variables it uses, and sets JAR to the compiled classes
-# in Base64.
+# `look.sh`, `next_start.sh` and `unit_launch.sh`, whose functions and variables it uses, and sets JAR to the
+# compiled classes in Base64.
 #
 # The owner of the node's process chooses the program and its classes. A login that cannot become that
 # user, as root or through sudo (`owner.py`), runs only Java and Kafka, and only if nobody but root can
@@ -58,14 +58,13 @@ installed_javas() (
 find_javas() {
     javas=
     [ -z "$2" ] || javas=$(systemctl show -p Environment -p EnvironmentFiles "$2.service")
-    # systemd 219 prints the name in the singular
-    files=$(printf '%s\n' "$javas" | sed -En 's/^EnvironmentFiles?=([^ ]+).*/\1/p')
+    files=$(say "$javas" | list_environment_files)
     # shellcheck disable=SC2086 # the paths
     variables=$({ printf '%s\n' "$javas" | sed 's/^Environment=//' | tr ' ' '\n' &&
         as_owner 2 / head -q -c 262144 -- $files /dev/null; } | tr -d "\"'")
     home=$(printf '%s\n' "$variables" | sed -n 's|^[[:space:]]*JAVA_HOME=/|/|p' | tail -n 1)
     search_path=$(printf '%s\n' "$variables" | sed -n 's/^[[:space:]]*PATH=//p' | tail -n 1)
-    if [ -n "$home" ] && [ -x "$home/bin/java" ]; then
+    if [ -n "$home" ] && as_owner 2 / test -x "$home/bin/java"; then
         javas=$home/bin/java
     elif [ -n "$javas" ] && [ -z "$files" ] && [ "${1%kafka-server-start*}" != "$1" ] &&
         ! as_owner 2 / grep -q JAVA_HOME -- "$1"; then
@@ -107,7 +106,7 @@ run_java() {
 #   owner         the check runs as the node's user
 #   fewer_classes the process has classes outside Kafka's directory, which the check leaves out
 #   access        it also has the groups of the node's process
-#   same_groups   the next process will have no other groups
+#   same_groups   the next process will have the same user, and no other groups
 #   needs_format  nothing formats or mounts the log directories before the next start
 #   container     the node runs in a container
 #   stopped       its process has exited
@@ -292,7 +291,7 @@ find_next_start() {
     fi
     if has_access_of_owner; then
         flags="$flags access"
-        ! has_usual_groups || flags="$flags same_groups"
+        changes_user "$2" || ! has_usual_groups || flags="$flags same_groups"
     fi
     if [ -z "$unit_arguments" ] || may_add_overrides; then
         flags="$flags keep_overrides"
@@ -349,6 +348,7 @@ configuration() {
     find_launch "$1"
     find_next_start "$3" "$4"
     formats_at_start "$3" "$4" || flags="$flags needs_format"
+    check_launch "$4"
     find_next_file "$4" "$(absolute "$process" "$file")" || return
     ! may_repair_files "$4" || say prelude yes
     mark=$2

@@ -99,8 +99,10 @@ def run_query(shell: str, name: str, *arguments: object, path: str = "") -> str:
 
 
 def isolated_script(name: str, *arguments: object) -> str:
-    """Return the script of a query that ignores each Java that happens to be installed here."""
-    return query_script(name, *arguments).replace(" /usr/lib/jvm/*/bin/java /opt/*/bin/java", "")
+    """Return the script of a query that ignores this machine's systemd, and each Java that happens
+    to be installed here."""
+    script = query_script(name, *arguments).replace(" /usr/lib/jvm/*/bin/java /opt/*/bin/java", "")
+    return f"export DBUS_SYSTEM_BUS_ADDRESS=unix:path=/dev/null\n{script}"
 
 
 def read_settings(text: str, arguments: Sequence[str] = ()) -> str:

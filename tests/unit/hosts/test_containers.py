@@ -345,8 +345,12 @@ def inspected_container(stop: str, start: str, is_temporary: bool) -> NodeContai
 
 @pytest.mark.parametrize(
     ("options", "is_refused"),
-    [({}, True), ({"has_tasks": True}, False), ({"while_stopped": {"--reboot": "reboot"}}, False)],
-    ids=["no tasks", "tasks", "reboot"],
+    [
+        pytest.param({}, True, id="no tasks"),
+        pytest.param({"has_tasks": True}, False, id="tasks"),
+        pytest.param({"while_stopped": {"--reboot": "reboot"}}, False, id="reboot"),
+        pytest.param({"checks_configuration": False}, False, id="--no-configuration-check"),
+    ],
 )
 def test_temporary_container_is_only_a_warning_if_a_task_may_create_it(options, is_refused):
     shell = quadlet_shell(is_temporary=True, mounts=[DATA_MOUNT])

@@ -126,3 +126,44 @@ def test_task_timeout_limits_only_the_time_that_a_broker_is_down() -> None:
         == ExitStatus.ENDED_EARLY
     )
     assert "`install 1` failed" in world.console.errors[-2]
+
+
+MISSING_AGENT = "check_launch_broken its agent is missing"
+SHORT_LIMIT = ("--check-interval", "5", "--unhealthy-time-limit", "60")
+
+
+def world_whose_check_prints(before: str, after: str) -> HookWorld:
+    """The check of broker 1 prints ``before`` until a hook has run."""
+    world = HookWorld()
+    world.machines[0]._configuration = lambda *_query: [
+        "check_begun",
+        after if world.commands else before,
+        "check_finished",
+    ]
+    return world
+
+
+@pytest.mark.parametrize(
+    ("after", "exit_code", "stopped_ids"),
+    [("", 0, [1, 2]), (MISSING_AGENT, 4, [])],
+    ids=["installed", "still missing"],
+)
+def test_before_stop_may_install_an_agent(after, exit_code, stopped_ids) -> None:
+    world = world_whose_check_prints(MISSING_AGENT, after)
+
+    result = world.restart_two_brokers("--before-stop", "fetch {id}", *SHORT_LIMIT)
+
+    assert "its agent is missing. Unless this is fixed before its turn" in world.output
+    assert (result.exit_code, world.stopped_ids) == (exit_code, stopped_ids)
+
+
+@pytest.mark.parametrize(
+    ("option", "finding"),
+    [("--after-start", MISSING_AGENT), ("--before-stop", f"{MISSING_AGENT}\ncheck_broken no")],
+    ids=["another hook", "a rejected setting"],
+)
+def test_no_other_finding_is_left_to_a_hook(option, finding) -> None:
+    world = world_whose_check_prints(finding, after="")
+
+    with pytest.raises(Refused):
+        world.restart_two_brokers(option, "fetch {id}")

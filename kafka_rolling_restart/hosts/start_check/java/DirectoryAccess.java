@@ -2,7 +2,7 @@ import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 
-/** Finds log directories that the node's user cannot use, such as one that root has formatted. */
+/** Finds directories that the node's user cannot use, such as a log directory that root has formatted. */
 final class DirectoryAccess {
     private DirectoryAccess() {}
 
@@ -10,14 +10,28 @@ final class DirectoryAccess {
         if (!node.has("same_groups") || !directory.isAbsolute()) {
             return;
         }
-        Path existing = directory;
-        while (!Files.exists(existing)) {
-            existing = existing.getParent();
-        }
+        Path existing = nearestExisting(directory);
         String key = existing.equals(directory) ? judgeExisting(directory) : judgeMissing(existing);
         if (!key.isEmpty() && node.findsTheSame(directory, existing)) {
             response.sayReason(key, directory.toString());
         }
+    }
+
+    /** Return whether the node's user can neither write to a directory, nor create it. */
+    static boolean isClosed(Path directory, Node node) throws IOException {
+        if (!node.has("same_groups") || !directory.isAbsolute()) {
+            return false;
+        }
+        Path existing = nearestExisting(directory);
+        return !Files.isWritable(existing) && node.findsTheSame(directory, existing);
+    }
+
+    private static Path nearestExisting(Path directory) {
+        Path existing = directory;
+        while (!Files.exists(existing)) {
+            existing = existing.getParent();
+        }
+        return existing;
     }
 
     /** Kafka replaces meta.properties instead of writing to it, but opens .lock for writing. */

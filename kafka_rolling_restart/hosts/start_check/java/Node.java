@@ -51,6 +51,15 @@ final class Node {
         return flags.contains(flag);
     }
 
+    /** Return the first word of its command line. That is just "java" if no JAVA_HOME was set. */
+    String program() {
+        return commandLine.isEmpty() ? "" : commandLine.get(0);
+    }
+
+    boolean hasArgumentWith(String prefix) {
+        return commandLine.stream().anyMatch(word -> word.startsWith(prefix));
+    }
+
     /** Return the overrides of the next start as NAME=VALUE. The last one for a name applies. */
     List<String> overrides() {
         List<String> words = new ArrayList<>(arguments);

@@ -197,16 +197,25 @@ public final class StartCheck {
         if ((!isKraft || roles.contains("broker")) && !node.has("stopped")) {
             StrayDirectories.report(directories, node, response);
         }
-        if (isKraft) {
-            directories.addAll(Settings.items(value("metadata.log.dir")));
-        }
+        List<String> metadata = Settings.items(isKraft ? value("metadata.log.dir") : null);
+        directories.addAll(metadata);
         int id = (Integer) value(isKraft ? "node.id" : "broker.id");
         for (String directory : directories) {
-            checkLogDirectory(Paths.get(directory), id, isKraft && node.has("needs_format"));
+            Path path = Paths.get(directory);
+            String problem = findProblem(path, id, isKraft && node.has("needs_format"));
+            // a dedicated controller with a metadata directory of its own only reads the others
+            boolean isWritten = roles.contains("broker") || metadata.isEmpty() || metadata.contains(directory);
+            if (!problem.isEmpty()) {
+                String pattern = "(metadata[.])?log[.]dirs?|(node|broker)[.]id";
+                sayFailure("broken", pattern, "the log directory " + path + " " + problem);
+            } else if (isWritten) {
+                DirectoryAccess.report(path, node, response);
+            }
         }
     }
 
-    private void checkLogDirectory(Path directory, int id, boolean needsFormat) throws Exception {
+    /** Return why Kafka rejects a log directory, or "". */
+    private String findProblem(Path directory, int id, boolean needsFormat) throws Exception {
         Path meta = directory.resolve("meta.properties");
         String problem = "";
         if (!directory.isAbsolute()) {
@@ -235,12 +244,7 @@ public final class StartCheck {
         } else if (needsFormat && Files.notExists(meta)) {
             problem = "is not formatted (see `kafka-storage.sh format`)";
         }
-        if (problem.isEmpty()) {
-            DirectoryAccess.report(directory, node, response);
-        } else {
-            String pattern = "(metadata[.])?log[.]dirs?|(node|broker)[.]id";
-            sayFailure("broken", pattern, "the log directory " + directory + " " + problem);
-        }
+        return problem;
     }
 
     /** In ZooKeeper mode, Kafka parses the JAAS file to find out whether it has a Client section. */

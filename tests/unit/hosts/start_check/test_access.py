@@ -1,9 +1,10 @@
-"""A properties file or jars that the node's user cannot read. A shell script stands in for Java.
+"""A properties file, jars or scripts that the node's user cannot use. A script stands in for Java.
 
 The log directories are tested in tests/lab/test_start_check.py, with the real Java classes.
 """
 
 import os
+import re
 import subprocess
 import tempfile
 from contextlib import ExitStack
@@ -12,7 +13,11 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.hosts.facts import parse
-from kafka_rolling_restart.hosts.start_check.response import Configuration, judge_configuration
+from kafka_rolling_restart.hosts.start_check.response import (
+    LAUNCH_UNFINISHED,
+    Configuration,
+    judge_configuration,
+)
 from tests.support.effort import effort
 from tests.support.local.node_process import node_process
 from tests.support.local.query_script import isolated_script
@@ -32,6 +37,8 @@ class Host:
         self.directory = directory
         self.properties = self.write("server.properties", "node.id=1")
         self.jar = self.write("libs/kafka_2.13-4.4.0.jar", "a jar")
+        self.script = self.write("bin/kafka-server-start.sh", "#!/bin/sh")
+        self.write("bin/kafka-run-class.sh", "#!/bin/sh")
         self.write(
             "bin/systemctl", f'#!/bin/sh\nfor word; do grep "^$word=" {directory}/unit; done'
         )
@@ -60,8 +67,8 @@ class Host:
             **login,
         )
 
-    def check(self, *unit, is_stopped=False, **options):
-        start = f"ExecStart=/opt/bin/kafka-server-start.sh {self.properties}"
+    def check(self, *unit, runner="", is_stopped=False, **options):
+        start = f"ExecStart={runner}{self.script} {self.properties}"
         self.write("unit", "\n".join([start, *unit]))
         query = ["configuration", self.pid, "", "service", "kafka"]
         if is_stopped:
@@ -91,6 +98,7 @@ def test_unreadable_file_is_refused_if_the_unit_keeps_its_user(host, options):
     result = host.check(ITS_UNIT, f"Group={NODE_USER}", **options)
 
     assert f"`chown {NODE_USER} {host.properties}`" in result.broken
+    assert result.before_stop_may_fix
 
 
 UNITS_THAT_MAY_DIFFER = [
@@ -171,3 +179,80 @@ def test_jars_are_blamed_only_if_one_is_unreadable_and_a_class_is_missing(host, 
 
     assert not result.denials
     assert bool(result.failures) == bool(java_output)
+
+
+CLOSED_SCRIPTS = [
+    ("kafka-server-start.sh", 0o700),
+    ("kafka-server-start.sh", 0o711),
+    ("kafka-run-class.sh", 0o644),
+]
+
+
+@pytest.mark.parametrize(("name", "mode"), effort(CLOSED_SCRIPTS[:1], full=CLOSED_SCRIPTS))
+def test_one_command_opens_the_scripts_and_jars_but_no_other_file(host, name, mode):
+    (host.script.parent / name).chmod(mode)
+    host.jar.chmod(0o600)
+    secret = host.write("config/secret", "")
+    secret.chmod(0o600)
+    host.set_java_output(MISSING_CLASS)
+
+    (warning,) = host.check(ITS_UNIT).denials
+    assert f"the user {NODE_USER} cannot run {host.script}," in warning
+    subprocess.run(re.search("`(.*?)`", warning)[1], shell=True, check=True)
+
+    assert not host.check(ITS_UNIT).denials
+    assert secret.stat().st_mode & 0o777 == 0o600
+
+
+def test_advice_for_confluents_package_changes_no_other_program():
+    output = "user cp-kafka\ndenied_script /usr/bin/kafka-server-start\nend"
+    (warning,) = judge_configuration(output, Configuration()).denials
+
+    assert "/usr/bin/kafka-* && chmod -R a+rX /usr/share/java/kafka`" in warning
+
+
+STARTS_THAT_CAN_RUN_IT = [
+    pytest.param([ITS_UNIT], "/bin/bash ", id="a shell reads it"),
+    pytest.param([ITS_UNIT, "SupplementaryGroups=root"], "", id="a new group"),
+    pytest.param([ITS_UNIT, "BindPaths=/srv:/opt"], "", id="a mount"),
+]
+
+
+@pytest.mark.parametrize(
+    ("unit", "runner"), effort(STARTS_THAT_CAN_RUN_IT[:1], full=STARTS_THAT_CAN_RUN_IT)
+)
+def test_script_is_not_reported_if_the_next_start_may_run_it(host, unit, runner):
+    host.script.chmod(0o754)
+
+    assert not host.check(*unit, runner=runner).denials
+
+
+def test_missing_script_is_not_blamed_on_its_permissions(host):
+    host.script.unlink()
+    (warning,) = host.check(ITS_UNIT).denials
+
+    assert f"its unit runs {host.script}, which does not exist" in warning
+
+
+@pytest.mark.parametrize("user", effort(["nobody"], full=["nobody", "misspelled"]))
+def test_new_user_is_reported_without_advice_for_the_old_one(host, user):
+    host.properties.chmod(0o600)
+    result = host.check(f"User={user}")
+
+    (warning,) = result.denials
+    assert f"as the user {user} instead of {NODE_USER}" in warning
+    assert not result.broken
+
+
+def test_launch_check_that_does_not_finish_is_a_failure(host):
+    """This Java responds only as Kafka's check does."""
+    host.write("bin/busctl", "#!/bin/sh")
+    host.set_java_output(
+        "check_definitions eJwDAAAAAAE=\ncheck_version 4\ncheck_properties_changed 0"
+    )
+
+    assert host.check(ITS_UNIT).failures == (LAUNCH_UNFINISHED,)
+
+
+def test_user_of_a_unit_that_switches_to_the_nodes_user_is_not_reported(host):
+    assert not host.check("User=nobody", runner=f"/usr/bin/sudo -u {NODE_USER} ").denials

@@ -1,0 +1,62 @@
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** The variables that a unit passes to Kafka's start script. systemd leaves "$NAME" in them as it is. */
+final class UnitEnvironment {
+    /** Java itself reads options from these. */
+    static final String[] READ_BY_JAVA = {"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"};
+
+    private static final Pattern FROM_BUSCTL = Pattern.compile(" \"(\\w+)=((?:[^\"\\\\]++|\\\\.)*+)\"");
+    /** The value is in double quotes, in single quotes, or the rest of the line. */
+    private static final Pattern IN_FILE = Pattern.compile(
+            "(?m)^[ \t]*(\\w+)[ \t]*=[ \t]*(?:\"([^\"]*)\"[ \t]*$|'([^']*)'[ \t]*$|(.*))");
+    private static final String USED_NAME =
+            "KAFKA_\\w*OPTS|\\w*JAVA\\w*_OPTIONS|JAVA_HOME|PATH|LOG_DIR|GC_LOG_ENABLED|EXTRA_ARGS";
+
+    private final Map<String, String> variables = new HashMap<>();
+
+    /**
+     * The first line has systemd's default variables and the unit's Environment=, as busctl prints
+     * them. The unit's environment files follow. The last value of a variable applies.
+     */
+    UnitEnvironment(String text) {
+        String[] parts = (text + "\n").split("\n", 2);
+        for (Matcher item = FROM_BUSCTL.matcher(parts[0]); item.find(); ) {
+            variables.put(item.group(1), item.group(2));
+        }
+        String withoutComments = parts[1].replaceAll("(?m)^[ \t]*[#;].*", "");
+        String logicalLines = withoutComments.replace("\\\n", "");
+        for (Matcher line = IN_FILE.matcher(logicalLines); line.find(); ) {
+            String quoted = line.group(2) != null ? line.group(2) : line.group(3);
+            variables.put(line.group(1), quoted != null ? quoted : line.group(4).trim());
+        }
+    }
+
+    /** Return false if a value has escapes or inner quotes, whose meaning depends on systemd's version. */
+    boolean isCertain() {
+        return variables.keySet().stream()
+                .filter(name -> name.matches(USED_NAME))
+                .noneMatch(name -> get(name).matches("(?s).*[\"'\\\\].*"));
+    }
+
+    boolean has(String name) {
+        return variables.containsKey(name);
+    }
+
+    /** Return a value, or "" if the variable is not set. */
+    String get(String name) {
+        return variables.getOrDefault(name, "");
+    }
+
+    /** Split a value as Kafka's script does. */
+    List<String> words(String name) {
+        List<String> words = new ArrayList<>(Arrays.asList(get(name).split("\\s+")));
+        words.removeIf(String::isEmpty);
+        return words;
+    }
+}

@@ -1,0 +1,186 @@
+"""The check of what a unit will launch, with the sudoers lines of the guide."""
+
+import re
+import shutil
+
+import pytest
+
+from tests.lab.command import ExitCode
+from tests.lab.jars import EXPORTER, fetch_jars
+from tests.support.clusters.systemd_runs import temporarily_edited
+from tests.support.readers.manual import recipe_block
+from tests.support.samples import unit_launches
+from tests.support.samples.unit_launches import (
+    LAUNCHES,
+    REFUSED,
+    SECRET,
+    SOUND,
+    UNKNOWN,
+    WARNED,
+    Launch,
+)
+
+from . import units
+from .rootfs import OPERATOR, SERVICE_USER
+
+DIRECTORY = "/srv/launch"
+LINK = f"{DIRECTORY}/kafka"
+START = f"{LINK}/bin/kafka-server-start.sh"
+UNITS = "/etc/systemd/system"
+FIX = "/usr/local/bin/fix"
+NO_CHANGE = Launch("no change", SOUND)
+
+
+class Host:
+    """The host of broker 2, which runs the release `old` through a link."""
+
+    def __init__(self, fleet, agent):
+        self.fleet = fleet
+        self.node = fleet.nodes[2]
+        self.system = self.node.system
+        self.run(f"rm -rf {DIRECTORY}")
+        self.write(f"{DIRECTORY}/jdk/bin/java", unit_launches.NEXT_JAVA)
+        shutil.copy(agent, self.system.root / DIRECTORY[1:] / "agent.jar")
+        self.run(f"cd {DIRECTORY}\n{unit_launches.MAKE_FILES}")
+        self.switch_to("old")
+        self.run(f"install -d -o {SERVICE_USER} {LINK}/logs")
+        self.install(NO_CHANGE)
+        self.run("systemctl restart kafka")
+        fleet.wait_healthy()
+
+    def run(self, command):
+        return self.system.run(command)
+
+    def write(self, path, text, mode=0o755):
+        text = text.replace("{dir}", DIRECTORY).replace("{java}", "/usr/bin/java")
+        self.system.write(path[1:], text, mode)
+
+    def switch_to(self, name):
+        """Unpack a release as root, and point the link to it."""
+        release = f"{DIRECTORY}/{name}"
+        self.write(f"{release}/bin/kafka-run-class.sh", unit_launches.RUN_CLASS)
+        self.write(f"{release}/bin/kafka-server-start.sh", unit_launches.SERVER_START)
+        self.write(f"{release}/config/secret", SECRET, 0o600)
+        self.run(f"cp -rs {units.LIBS} {release}/libs && ln -sfn {name} {LINK}")
+        return release
+
+    def install(self, launch):
+        """Change the broker's unit, and give the unit `probe` the same lines."""
+        self.write(START, unit_launches.SERVER_START.replace("\n", f"\n{launch.edit}\n", 1))
+        lines = [f'Environment="{name}={value}"' for name, value in launch.variables.items()]
+        lines += ["ExecStart=", f"ExecStart={launch.command}", *launch.unit]
+        if launch.file is not None:
+            self.write(f"{DIRECTORY}/kafka.env", launch.file)
+            lines.append("EnvironmentFile={dir}/kafka.env")
+        text = "\n".join(lines)
+        kafka = text.replace("{start}", f"{START} {self.node.properties}")
+        probe = text.replace("{start}", f"{START} --version")
+        self.write(f"{UNITS}/kafka.service.d/launch.conf", f"[Service]\n{kafka}\n", 0o644)
+        header = f"[Service]\nType=oneshot\nUser={SERVICE_USER}"
+        self.write(f"{UNITS}/probe.service", f"{header}\n{probe}\n", 0o644)
+        self.run("systemctl daemon-reload")
+
+    def does_java_launch(self):
+        """Return whether the unit gets as far as Kafka's main class, which prints its version."""
+        return self.run("systemctl reset-failed; systemctl start probe; echo $?") == "0"
+
+    def roll(self, *arguments):
+        lines = [recipe_block(words, "setup.rst") for words in ("ALL=(root)", "ALL=(kafka)")]
+        lines.append(f"NAME ALL=(root) NOPASSWD: {FIX}\n")
+        sudoers = "".join(lines).replace("NAME", OPERATOR)
+        with temporarily_edited(self.system.root / "etc/sudoers.d/ops", lambda _text: sudoers):
+            result = self.fleet.roll("--broker-ids", "2", *arguments)
+        print(result.output)
+        assert SECRET not in result.output
+        return result
+
+    def urgent_warnings(self):
+        result = self.roll("--dry-run", "--quiet")
+        assert result.exit_code == 0
+        return result.output.splitlines()
+
+
+@pytest.fixture
+def host(fleet, tmp_path):
+    agents = fetch_jars("4.1").with_agents("new", tmp_path / "agents")
+    host = Host(fleet, next(agents.directory.glob(EXPORTER)))
+    yield host
+    host.run("systemctl stop kafka")  # the fleet then starts its own unit again
+
+
+def test_each_verdict_matches_a_real_launch(host):
+    """The cases share one test, because each test restarts the broker twice."""
+    invocation = host.node.invocation
+    for launch in LAUNCHES:
+        print(f"--- {launch.name}")
+        host.install(launch)
+        result = host.roll("--dry-run", "--quiet")
+
+        assert result.exit_code == (ExitCode.REFUSED if launch.verdict == REFUSED else 0)
+        assert bool(result.output) is (launch.verdict not in (SOUND, UNKNOWN))
+        assert launch.reason in result.output
+        if launch.verdict != WARNED:
+            assert host.does_java_launch() is (launch.verdict == SOUND)
+    assert host.node.invocation == invocation
+
+
+def test_before_stop_may_install_the_agent_and_open_the_properties_file(host):
+    agent = unit_launches.opts("-javaagent:{dir}/new.jar=127.0.0.1:19404:{dir}/rules.yml")
+    host.install(Launch("new agent", REFUSED, agent))
+    host.run(f"chmod 600 {host.node.properties}")
+    invocation = host.node.invocation
+    open_file = f"#!/bin/sh\nchmod 644 {host.node.properties}\n"
+
+    host.write(FIX, open_file)
+    result = host.roll("--before-stop", FIX, "--unhealthy-time-limit", "15")
+    assert (result.exit_code, result.code) == (ExitCode.ENDED_EARLY, "configuration-broken")
+    assert "new.jar" in result.last_message
+    assert host.node.invocation == invocation
+
+    host.run(f"chmod 600 {host.node.properties}")
+    host.write(FIX, open_file + "cp {dir}/agent.jar {dir}/new.jar\n")
+    assert host.roll("--before-stop", FIX).exit_code == 0
+    assert host.node.invocation != invocation
+
+
+@pytest.mark.parametrize(
+    ("mistake", "warning_count"),
+    [
+        pytest.param("true", 1, id="no logs directory"),
+        pytest.param("chmod go= . bin bin/* libs config", 2, id="umask 077"),
+        pytest.param("chmod a-x bin/*", 2, id="scripts without x"),
+    ],
+)
+def test_broker_starts_after_the_advice_about_its_new_release(host, mistake, warning_count):
+    release = host.switch_to("new")
+    host.run(f"cd {release} && {mistake}")
+    assert not host.does_java_launch()
+
+    warnings = host.urgent_warnings()
+    assert len(warnings) == warning_count
+    for warning in warnings:
+        host.run(re.search("`(.*?)`", warning)[1])
+    result = host.roll("--quiet")
+
+    assert (result.exit_code, result.output) == (0, "")
+    assert host.run(f"stat -c %a {release}/config/secret") == "600"
+
+
+def test_broker_starts_after_the_advice_about_its_new_user(host):
+    host.install(Launch("new user", WARNED, unit=("User=broker",)))
+    (warning,) = host.urgent_warnings()
+    assert f"as the user broker instead of {SERVICE_USER}" in warning
+
+    host.run(f"useradd --system broker && chown broker {host.node.properties} {LINK}/logs")
+    host.run(f"chmod 600 {host.node.properties}")
+    host.write(FIX, f"#!/bin/sh\nchown -R broker {host.node.data} {LINK}/logs\n")
+    try:
+        result = host.roll("--while-stopped", FIX)
+        user = host.run(f"ps -o user= -p {host.node.pid}")
+    finally:
+        files = f"{host.node.data} {host.node.properties}"
+        host.run(f"systemctl stop kafka; chown -R {SERVICE_USER} {files}; userdel broker")
+        host.run(f"chown root {host.node.properties}")
+
+    assert (result.exit_code, user) == (0, "broker")
+    assert "`chown" not in result.output
