@@ -8,6 +8,7 @@ import pytest
 from kafka_rolling_restart.hosts.base import Readiness
 from kafka_rolling_restart.hosts.start_check.listeners import needs_served
 from kafka_rolling_restart.hosts.start_check.response import Configuration
+from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
 from kafka_rolling_restart.model.tls import NodeTls, Store, TlsListener
 from kafka_rolling_restart.roll.certificates import (
     report_earliest_expiry,
@@ -142,6 +143,23 @@ def test_expired_certificate_that_a_task_may_replace_gets_a_warning_before_the_s
 
     warnings = [line for line in world.console.errors if "[certificate-not-valid]" in line]
     assert len(warnings) == 4
+
+
+@pytest.mark.parametrize("may_change", [True, False])
+def test_expired_store_that_a_dynamic_setting_overrides_is_ignored(tmp_path, may_change):
+    authority = CertificateAuthority(tmp_path)
+    expired = Store("the key store", certificates=chain_of(authority.issue("expired", days=-1)))
+    listener = TlsListener("A", expired, served=chain_of(authority.issue("renewed")))
+    tls = NodeTls((listener,), time.time(), may_change=may_change)
+    world = TlsWorld(tls, tls)
+    roll = world.make_roll()
+    name = "listener.name.a.ssl.keystore.location"
+    override = DynamicSetting(name, "/renewed.p12", is_cluster_wide=False)
+    roll.registry.running_settings = lambda _id: RunningSettings({}, overridden_by={name: override})
+
+    require_usable_stores(roll, roll.brokers[1])
+
+    assert world.console.errors == []
 
 
 def test_plan_reports_the_earliest_expiry(tmp_path):
