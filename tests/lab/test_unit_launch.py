@@ -61,11 +61,15 @@ class Host:
         self.write("kafka/bin/kafka-run-class.sh", unit_launches.RUN_CLASS)
         self.write("kafka/libs/kafka_2.13-4.4.0.jar", "")
         self.run(f"{unit_launches.MAKE_FILES}\ninstall -d -o {NODE_USER} kafka/logs")
-        logs = f"{directory}/kafka/bin/../logs"
+        self._stack = stack
+        self.start(logs=f"{directory}/kafka/bin/../logs")
+
+    def start(self, logs):
+        directory = self.directory
         arguments = [f"-Xlog:gc*:file={logs}/kafkaServer-gc.log", f"-Dkafka.logs.dir={logs}"]
         arguments += ["-cp", f"{directory}/kafka/libs/*", "kafka.Kafka", "server.properties"]
-        process = node_process(java, *arguments, cwd=directory, **AS_NODE_USER)
-        self.pid = stack.enter_context(process)
+        process = node_process(program("java"), *arguments, cwd=directory, **AS_NODE_USER)
+        self.pid = self._stack.enter_context(process)
 
     def expand(self, text):
         start = "{dir}/kafka/bin/kafka-server-start.sh {dir}/server.properties"
@@ -184,3 +188,11 @@ def test_directory_of_the_gc_log_must_be_writable(host, variables, closed):
         host.run(re.search("`(.*?)`", warning)[1])
         result = host.check()
     assert result.denials == ()
+
+
+def test_release_needs_no_logs_directory_if_its_script_has_another_default(host):
+    host.install(Launch("package", SOUND))
+    host.run("mv kafka/logs own")
+    host.start(logs=host.directory / "own")
+
+    assert host.check().denials == ()

@@ -52,7 +52,7 @@ class Configuration:
     broken: str = ""
     """The reason why it could not, as Kafka or Java reports it."""
     before_stop_may_fix: bool = False
-    """Whether that reason is only the launch of Java, or the permissions of the properties file."""
+    """Whether that reason is only about Java, its launch, or who may read the properties file."""
     launch_doubts: tuple[str, ...] = ()
     """Reasons why Java would not start, unless the unit or an edited start script corrects them."""
     doubts: tuple[str, ...] = ()
@@ -129,7 +129,7 @@ def _judge_new_check(output: str, now: float, started_ms: int) -> Configuration:
         return Configuration(broken=reason, before_stop_may_fix=True)
     pairs = java_lines(output)
     if too_old := _describe_old_java(pairs):
-        return Configuration(broken=too_old)
+        return Configuration(broken=too_old, before_stop_may_fix=True)
     # A response that is too long loses its beginning, and a missing line is not a missing setting.
     if not {"begun", "finished"} <= dict(pairs).keys():
         return _judge_unfinished(parse(output))

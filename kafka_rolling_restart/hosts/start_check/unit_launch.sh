@@ -30,8 +30,14 @@ changes_user() {
     [ -n "$1" ] || return 1
     next_user=$(unit_property "$1" User)
     next_id=$(id -u -- "${next_user:-root}") || next_id=$next_user
-    [ "$next_id" != 0 ] && [ "$next_id" != "${owner%% *}" ] &&
-        ! say "$before_kafka" | grep -Eq '[ /](su|sudo|runuser) '
+    [ "$next_id" != 0 ] && [ "$next_id" != "${owner%% *}" ] && ! switches_user "$1"
+}
+
+# switches_user UNIT: does the unit's command, or a wrapper that it runs, start Kafka as another user?
+switches_user() {
+    say "$before_kafka" | grep -Eq '[ /](su|sudo|runuser)( |$)' && return
+    main_id=$(sed -En 's/^Uid:[[:space:]]*([0-9]+).*/\1/p' "/proc/$(unit_property "$1" MainPID)/status")
+    [ -n "$main_id" ] && [ "$main_id" != "${owner%% *}" ]
 }
 
 # runs_script_directly: does the unit, or its shell, run Kafka's start script without another program?
@@ -99,8 +105,9 @@ are_scripts_unedited() {
     scripts=$(for script in "$unit_script" "$run_class"; do read_properties / "$script" && echo; done |
         grep -Ev '^[[:space:]]*#|^KAFKA_LOG4J_[A-Z_]*=.*[$]KAFKA_LOG4J_OPTS')
     say "$scripts" | grep -Eq 'exec "?[$]JAVA"? .*[$]KAFKA_OPTS' || return 1
-    ! say "$scripts" | grep -Eq '^(export +)?KAFKA_[A-Z4_]*OPTS[+]?=|-XX:[+](Unlock|Ignore)' &&
-        ! say "$scripts" | grep -Eq '(^|[[:space:];])(JAVA_HOME=|PATH=|JAVA="?/|unset )' &&
+    unconditional=$(say "$scripts" | sed '/^if /,/^fi/{/^[[:space:]]/d;}')
+    ! say "$unconditional" | grep -Eq '^[[:space:]]*(export +)?KAFKA_[A-Z4_]*OPTS[+]?=' &&
+        ! say "$scripts" | grep -Eq '(^|[[:space:];])(JAVA_HOME=|PATH=|JAVA="?/|unset )|-XX:[+](Unlock|Ignore)' &&
         ! say "$scripts" | grep -Eq '(^|&&|;|then )[[:space:]]*([.]|source) '
 }
 

@@ -167,6 +167,7 @@ LAUNCHES = [
     Launch("private file", UNKNOWN, TYPO, unit=("EnvironmentFile={dir}/private.env",)),
     # The value may be replaced
     Launch("edited script", WARNED, TYPO, TYPO_REASON, edit="export KAFKA_HEAP_OPTS=-Xmx400m"),
+    Launch("indented edit", WARNED, TYPO, TYPO_REASON, edit="    export KAFKA_HEAP_OPTS=-Xmx400m"),
     Launch("script reads a file", WARNED, TYPO, TYPO_REASON, edit="[ -f /a ] && . /a"),
     Launch("edited script with a sound unit", SOUND, heap("-Xmx1g"), edit="export KAFKA_OPTS=-Da"),
     Launch("ExecStartPre", WARNED, TYPO, TYPO_REASON, file="", unit=("ExecStartPre=/bin/date",)),

@@ -139,8 +139,8 @@ public final class LaunchCheck {
         }
         Path directory = Paths.get(unit.get("LOG_DIR"));
         if (unit.get("LOG_DIR").isEmpty()) {
-            if (node.has("may_be_corrected") && !running.endsWith("/bin/../logs")) {
-                return;
+            if (!running.endsWith("/bin/../logs")) {
+                return; // the script may have another default, as in a package
             }
             Path bin = script.getParent();
             directory = (Files.exists(bin) ? bin.toRealPath() : bin).resolveSibling("logs");

@@ -237,7 +237,7 @@ def test_missing_script_is_not_blamed_on_its_permissions(host):
 @pytest.mark.parametrize("user", effort(["nobody"], full=["nobody", "misspelled"]))
 def test_new_user_is_reported_without_advice_for_the_old_one(host, user):
     host.properties.chmod(0o600)
-    result = host.check(f"User={user}")
+    result = host.check(f"User={user}", f"MainPID={host.pid}")
 
     (warning,) = result.denials
     assert f"as the user {user} instead of {NODE_USER}" in warning
@@ -254,5 +254,10 @@ def test_launch_check_that_does_not_finish_is_a_failure(host):
     assert host.check(ITS_UNIT).failures == (LAUNCH_UNFINISHED,)
 
 
-def test_user_of_a_unit_that_switches_to_the_nodes_user_is_not_reported(host):
-    assert not host.check("User=nobody", runner=f"/usr/bin/sudo -u {NODE_USER} ").denials
+@pytest.mark.parametrize(
+    ("unit", "runner"),
+    [([], "/usr/bin/sudo "), (["MainPID=1"], "/opt/wrapper ")],
+    ids=["in its command", "in a wrapper, which is its main process"],
+)
+def test_user_of_a_unit_that_switches_to_another_is_not_reported(host, unit, runner):
+    assert not host.check("User=nobody", *unit, runner=runner).denials
