@@ -190,9 +190,11 @@ def test_directory_of_the_gc_log_must_be_writable(host, variables, closed):
     assert result.denials == ()
 
 
-def test_release_needs_no_logs_directory_if_its_script_has_another_default(host):
-    host.install(Launch("package", SOUND))
+@pytest.mark.parametrize("edit", ["export LOG_DIR={dir}/own", ""], ids=["kept", "lost"])
+def test_release_needs_a_logs_directory_unless_its_script_names_another(host, edit):
+    """The script that started the node was edited in that way."""
+    host.install(Launch("new release", SOUND, edit=edit))
     host.run("mv kafka/logs own")
     host.start(logs=host.directory / "own")
 
-    assert host.check().denials == ()
+    assert len(host.check().denials) == (0 if edit else 1)

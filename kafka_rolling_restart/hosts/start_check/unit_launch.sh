@@ -7,7 +7,10 @@
 # hold secrets: only LaunchCheck.java gets them, on its input.
 # shellcheck disable=SC2154,SC2034,SC2030,SC2031 # the variables of the other scripts, changed in a subshell
 
-# check_launch UNIT: this takes only a small JVM, so its result is not kept between two checks
+# check_launch UNIT: this takes only a small JVM, so its result is not kept between two checks. It adds
+# these words to `$flags` if they apply:
+#   may_be_corrected    a command of the unit or an edited script may replace a variable, or install a file
+#   script_sets_log_dir without LOG_DIR in the unit, the logs may be outside the release, as with a package
 check_launch() (
     [ -n "$1" ] || return 0
     if changes_user "$1"; then
@@ -18,9 +21,11 @@ check_launch() (
     keeps_user "$1" || flags=owner # what is closed to the running process may be open to the next one
     say_if_script_unusable
     runs_script_directly && read_environment "$1" || return 0
+    read_scripts
     if [ -n "$unit_prelude" ] || runs_commands_first || changes_permissions "$1" || ! are_scripts_unedited; then
         flags="$flags may_be_corrected"
     fi
+    ! scripts_set_log_dir || flags="$flags script_sets_log_dir"
     run_launch_check
 )
 
@@ -97,18 +102,28 @@ ask_systemd() {
     timeout 3 busctl "$verb" org.freedesktop.systemd1 "$bus_object" "org.freedesktop.systemd1.$interface" "$@"
 }
 
-# are_scripts_unedited: do Kafka's two scripts certainly pass the unit's variables to Java as they are? The
+# read_scripts: set `scripts` to Kafka's two start scripts, without their comments
+read_scripts() {
+    run_class=${unit_script%/*}/kafka-run-class${unit_script##*kafka-server-start}
+    scripts=$(for script in "$unit_script" "$run_class"; do read_properties / "$script" && echo; done |
+        grep -v '^[[:space:]]*#')
+}
+
+# are_scripts_unedited: do those scripts certainly pass the unit's variables to Java as they are? The
 # originals set these variables only inside an `if`, never choose a Java, and read no other file.
 # shellcheck disable=SC2016 # the patterns have dollar signs
 are_scripts_unedited() {
-    run_class=${unit_script%/*}/kafka-run-class${unit_script##*kafka-server-start}
-    scripts=$(for script in "$unit_script" "$run_class"; do read_properties / "$script" && echo; done |
-        grep -Ev '^[[:space:]]*#|^KAFKA_LOG4J_[A-Z_]*=.*[$]KAFKA_LOG4J_OPTS')
     say "$scripts" | grep -Eq 'exec "?[$]JAVA"? .*[$]KAFKA_OPTS' || return 1
-    unconditional=$(say "$scripts" | sed '/^if /,/^fi/{/^[[:space:]]/d;}')
+    unconditional=$(say "$scripts" | sed '/^if /,/^fi/{/^[[:space:]]/d;}; /^KAFKA_LOG4J_.*[$]KAFKA_LOG4J_OPTS/d')
     ! say "$unconditional" | grep -Eq '^[[:space:]]*(export +)?KAFKA_[A-Z4_]*OPTS[+]?=' &&
         ! say "$scripts" | grep -Eq '(^|[[:space:];])(JAVA_HOME=|PATH=|JAVA="?/|unset )|-XX:[+](Unlock|Ignore)' &&
         ! say "$scripts" | grep -Eq '(^|&&|;|then )[[:space:]]*([.]|source) '
+}
+
+# scripts_set_log_dir: do they set LOG_DIR to anything but Kafka's own default?
+# shellcheck disable=SC2016 # the pattern has dollar signs
+scripts_set_log_dir() {
+    say "$scripts" | grep -E '(^|[[:space:];])LOG_DIR=' | grep -Eqv '="[$]base_dir/logs"$|cygpath'
 }
 
 # run_launch_check: run our class with the node's Java. It starts the next Java itself.

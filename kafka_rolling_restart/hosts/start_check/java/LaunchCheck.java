@@ -41,8 +41,7 @@ public final class LaunchCheck {
 
     /**
      * The input is that of {@link UnitEnvironment}. The arguments are the first three of
-     * {@link StartCheck#main}, and Kafka's start script. The flag may_be_corrected means that a command
-     * of the unit or an edited script may replace a variable, or install a file.
+     * {@link StartCheck#main}, and Kafka's start script. unit_launch.sh describes the further flags.
      */
     public static void main(String[] arguments) throws Exception {
         Response response = new Response(new PrintStream(System.out, true, "UTF-8"));
@@ -139,8 +138,9 @@ public final class LaunchCheck {
         }
         Path directory = Paths.get(unit.get("LOG_DIR"));
         if (unit.get("LOG_DIR").isEmpty()) {
-            if (!running.endsWith("/bin/../logs")) {
-                return; // the script may have another default, as in a package
+            boolean mayBeElsewhere = node.has("may_be_corrected") || node.has("script_sets_log_dir");
+            if (mayBeElsewhere && !running.endsWith("/bin/../logs")) {
+                return;
             }
             Path bin = script.getParent();
             directory = (Files.exists(bin) ? bin.toRealPath() : bin).resolveSibling("logs");
