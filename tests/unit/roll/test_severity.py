@@ -1,0 +1,101 @@
+"""Whether a finding about the next start refuses the plan, prevents the stop, or is a warning.
+
+Each case runs a command line against a host whose fault is never repaired.
+"""
+
+import pytest
+
+from kafka_rolling_restart.errors import ExitStatus, Refused
+from tests.simulation.cli_world import CliWorld
+from tests.simulation.schedule import BrokerBehaviour, Schedule, TaskBehaviour
+from tests.support.effort import effort
+
+TASK_MODULE = """
+from kafka_rolling_restart.task import {kind}
+class Deploy({kind}):
+    def run(self, host): pass
+"""
+SETTING = "check_broken Invalid value eight for configuration num.io.threads"
+JVM_OPTION = "check_launch_broken Invalid maximum heap size: -Xmx400mb"
+CONFIGURATION_FAULTS = {
+    "setting": SETTING,
+    "store": "check_listener A server\ncheck_rejection Failed to load SSL keystore",
+    "missing file": "properties /etc/kafka/new.properties\nmissing yes",
+    "setting and JVM option": f"{SETTING}\n{JVM_OPTION}",
+}
+LAUNCH_FAULTS = {
+    "JVM option": JVM_OPTION,
+    "old Java": "check_java_too_old (class file version 61.0), only versions up to 55.0",
+    "unreadable file": "properties /etc/kafka/new.properties\nuser kafka\nforbidden yes",
+}
+FAULTS = CONFIGURATION_FAULTS | LAUNCH_FAULTS
+
+REFUSED = "the plan is refused"
+NOT_STOPPED = "the plan warns, and the node is not stopped"
+STOPPED = "the plan warns, and the node is stopped"
+PRELUDE = "ExecStartPre"  # this word is not an option: the unit runs a command before Kafka
+# The options of a run, and the results for a fault of the configuration and of the launch.
+RESULTS = {
+    "": (REFUSED, REFUSED),
+    "--after-start=fix": (REFUSED, REFUSED),
+    "--reboot": (REFUSED, REFUSED),
+    "--start-command=/opt/start": (REFUSED, REFUSED),
+    PRELUDE: (REFUSED, REFUSED),
+    "--before-stop=fix": (REFUSED, NOT_STOPPED),
+    "--before-stop=fix --start-command=/opt/start": (REFUSED, NOT_STOPPED),
+    "--task=PreStopTask": (NOT_STOPPED, NOT_STOPPED),
+    "--task=PostStartTask": (NOT_STOPPED, NOT_STOPPED),
+    "--task=PreStopTask --reboot": (NOT_STOPPED, NOT_STOPPED),
+    "--task=PreStopTask --start-command=/opt/start": (STOPPED, STOPPED),
+    f"--task=PreStopTask {PRELUDE}": (STOPPED, STOPPED),
+    "--task=PostStopTask": (STOPPED, STOPPED),
+    "--while-stopped=fix": (STOPPED, STOPPED),
+}
+CASES = effort(
+    [
+        ("setting", "--before-stop=fix"),
+        ("JVM option", "--before-stop=fix"),
+        ("JVM option", "--while-stopped=fix"),
+        ("store", "--task=PreStopTask"),
+    ],
+    full=[(fault, options) for fault in FAULTS for options in RESULTS],
+)
+
+
+@pytest.fixture(autouse=True)
+def task_modules(task_directory):
+    for kind in ("PreStopTask", "PostStopTask", "PostStartTask"):
+        (task_directory / f"{kind}.py").write_text(TASK_MODULE.format(kind=kind))
+
+
+def roll(response, options):
+    """Restart broker 1, and return the result and the warnings about its next start."""
+    arguments = options.split()
+    if PRELUDE in arguments:
+        arguments.remove(PRELUDE)
+        response += "\nprelude yes"
+    world = CliWorld(Schedule(brokers=(BrokerBehaviour(),) * 3, pre_stop=TaskBehaviour()))
+    world.machines[0]._configuration = lambda *_query: ["check_begun", response, "check_finished"]
+    limits = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
+    start = "--start-command=service kafka1 start"
+    try:
+        exit_code = world.run_cli("--broker-ids=1", start, *limits, *arguments).exit_code
+    except Refused:
+        return REFUSED, []
+    lines = world.lines_with("configuration-broken")
+    warnings = [line for line in lines if "was not stopped" not in line]
+    if world.stopped_ids:
+        return STOPPED, warnings
+    assert (exit_code, world.ending.code) == (ExitStatus.ENDED_EARLY, "configuration-broken")
+    return NOT_STOPPED, warnings
+
+
+@pytest.mark.parametrize(("fault", "options"), CASES)
+def test_result_depends_on_what_may_repair_the_fault(fault, options):
+    for_configuration, for_launch = RESULTS[options]
+
+    result, warnings = roll(FAULTS[fault], options)
+
+    assert result == (for_launch if fault in LAUNCH_FAULTS else for_configuration)
+    # A node that is stopped gets a warning in the plan, and another one before its stop.
+    assert len(warnings) == {REFUSED: 0, NOT_STOPPED: 1, STOPPED: 2}[result]
