@@ -39,6 +39,7 @@ from kafka_rolling_restart.hosts.unit import (
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm
 from kafka_rolling_restart.model.host_process import HostProcess, UnitRun
 from kafka_rolling_restart.model.membership import Membership
+from kafka_rolling_restart.model.severity import Fault, Moment, Repairs, Severity
 from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.settings.secret import Secret
@@ -104,8 +105,12 @@ class Host:
             stop_command=stop_command,
             start_command=start_command,
             while_stopped=while_stopped,
-            has_tasks=has_tasks,
-            has_post_stop_tasks=has_post_stop_tasks,
+            repairs=Repairs(
+                before_stop=BEFORE_STOP in while_stopped,
+                task=has_tasks,
+                post_stop_task=has_post_stop_tasks,
+                reboot=REBOOT in while_stopped,
+            ),
             process_query=process_query,
             profile=Profile(program=start_command.split()[0]),
         )
@@ -250,6 +255,9 @@ class Host:
 
     def read_configuration(self, jvm: Jvm | None) -> Configuration:
         return self._start_check.check_before_stop(jvm, self._node.profile.program)
+
+    def severity(self, fault: Fault, moment: Moment) -> Severity:
+        return self._start_check.severity(fault, moment)
 
     def new_configuration_warnings(self) -> Sequence[Problem]:
         return self._start_check.new_warnings()

@@ -15,6 +15,7 @@ from kafka_rolling_restart.hosts.process import ProcessQuery
 from kafka_rolling_restart.hosts.profile import Profile
 from kafka_rolling_restart.hosts.unit import starts_service
 from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.severity import Repairs
 
 if TYPE_CHECKING:
     from kafka_rolling_restart.hosts.ssh.client import SshHost
@@ -38,10 +39,8 @@ class HostedNode:
     start_command: str
     while_stopped: Mapping[str, str]
     """The commands to run around the stop and the start, by their options."""
-    has_tasks: bool
-    """Whether a --task or --while-stopped may change the node's files after the preflight."""
-    has_post_stop_tasks: bool
-    """Whether one of those runs between its stop and its start."""
+    repairs: Repairs
+    """What the run's options may repair. `StartCheck.severity` adds what the start may repair."""
     process_query: ProcessQuery
     profile: Profile
     """What the preflight found out. Until the preflight has run, it is nearly empty."""

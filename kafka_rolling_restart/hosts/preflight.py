@@ -2,7 +2,8 @@
 
 `HostPreflight.run` lists the steps in order. A problem stops the run: add a new one there. A
 warning does not: add a new one to `_find_warnings`, or to `_check_log_dirs` if it is about a log
-directory. A skipped check must add an `Unchecked`.
+directory. If a step of the run may repair it, add it to `_find_faults`. A skipped check must add an
+`Unchecked`.
 What later steps of the run need to know about the node goes into its `Profile`, in `_make_profile`.
 """
 
@@ -33,9 +34,9 @@ from kafka_rolling_restart.hosts.profile import Profile
 from kafka_rolling_restart.hosts.start_check.check import StartCheck
 from kafka_rolling_restart.hosts.start_check.response import (
     LOG_DIRS,
-    cannot_start,
+    Configuration,
+    describe_fault,
     find_warnings,
-    may_not_start,
 )
 from kafka_rolling_restart.hosts.sudo import Account
 from kafka_rolling_restart.hosts.unit import (
@@ -48,6 +49,7 @@ from kafka_rolling_restart.hosts.unit import (
 from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
+from kafka_rolling_restart.model.severity import Fault, Moment, Severity
 from kafka_rolling_restart.model.verdict import Problem
 
 UNREAD_FILE = (
@@ -116,11 +118,11 @@ class HostPreflight:
         profile = self._make_profile(units, process, is_visible, visible_jvm)
 
         configuration = self._start_check.check_running(visible_jvm, profile.program)
-        if configuration.broken and self._start_check.may_be_repaired_after_preflight:
-            text = may_not_start(configuration, self._start_check.may_be_repaired)
-            warnings.append(Problem(text, code="configuration-broken"))
-        elif configuration.broken:
-            problems.append(Problem(cannot_start(configuration), code="configuration-broken"))
+        for finding, severity in self._find_faults(configuration, units):
+            if severity is Severity.REFUSAL:
+                problems.append(finding)
+            else:
+                warnings.append(finding)
         profile = replace(profile, start_warnings=find_warnings(configuration))
         warnings += profile.start_warnings
         unchecked += self._start_check.skipped_checks()
@@ -129,19 +131,6 @@ class HostPreflight:
         log_dir_warnings, skipped = self._check_log_dirs(visible_jvm, profile)
         warnings += log_dir_warnings
         unchecked += skipped
-
-        if outdated := self._prober.check_unit_is_reloaded(units.start_properties):
-            if self._node.has_tasks:  # a task may reload the unit
-                warnings.append(outdated)
-            else:
-                problems.append(outdated)
-
-        if removal := self._node.container.find_removal():
-            may_be_created = self._node.has_tasks or self._node.reboots
-            if may_be_created or not self._start_check.is_enabled:
-                warnings.append(replace(removal, is_urgent=True))
-            else:
-                problems.append(removal)
 
         change = None
         if self._paths and jvm is not None:
@@ -250,6 +239,23 @@ class HostPreflight:
             return self._owner_queries.obstacle or UNREAD_FILE
         has_relative_dirs = not all(path.startswith("/") for path in data_dirs(pairs))
         return UNKNOWN_DIRS if has_unknown_data_dirs(pairs) or has_relative_dirs else ""
+
+    # What the run may repair
+
+    def _find_faults(
+        self, configuration: Configuration, units: _Units
+    ) -> Iterator[tuple[Problem, Severity]]:
+        """Yield the findings that refuse the run, unless one of its steps may repair them."""
+        if configuration.broken:
+            severity = self._start_check.severity(configuration.fault, Moment.PLAN)
+            yield describe_fault(configuration, severity), severity
+        if outdated := self._prober.check_unit_is_reloaded(units.start_properties):
+            yield outdated, self._start_check.severity(Fault.STALE_UNIT, Moment.PLAN)
+        if removal := self._node.container.find_removal():
+            severity = self._start_check.severity(Fault.DELETED_CONTAINER, Moment.PLAN)
+            if not self._start_check.is_enabled:
+                severity = Severity.WARNING
+            yield replace(removal, is_urgent=severity is not Severity.REFUSAL), severity
 
     # The log directories
 

@@ -57,5 +57,3 @@ class NodeTls:
     """The host's wall clock (s)."""
     unchecked: str = ""
     """The reason why listeners or certificates may be missing here."""
-    may_change: bool = False
-    """Whether a task may change the stores before the start."""

@@ -9,6 +9,7 @@ from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.base import Readiness, Unchecked
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
+from kafka_rolling_restart.model.severity import Fault, Moment, Severity
 from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.roll.roll import Roll
@@ -36,7 +37,8 @@ def with_certificates(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, R
     distrust = find_distrust(nodes)
     judged = {}
     for node_id, host in ready.items():
-        verdict = judge_node(nodes[node_id], peers=nodes.values())
+        severity = _severity(roll, node_id, Moment.PLAN)
+        verdict = judge_node(nodes[node_id], peers=nodes.values(), severity=severity)
         judged[node_id] = replace(
             host,
             tls=nodes[node_id],
@@ -62,16 +64,18 @@ def require_usable_stores(roll: Roll, node: Broker) -> None:
     """Raise `EndedEarly` if the node could not serve with its stores after a restart, according to
     the check of its configuration that has just run. Only warn if a task may still repair them."""
     tls = roll.hosts[node.id].last_configuration.tls
-    verdict = judge_node(tls)
-    if verdict.problems or verdict.left_to_tasks:
-        verdict = judge_node(_as_in_effect(node, tls, read_running_settings(roll, node)))
+    severity = _severity(roll, node.id, Moment.BEFORE_STOP)
+    in_effect = tls
+    if judge_node(tls).problems:  # only then are the dynamic settings worth a request
+        in_effect = _as_in_effect(node, tls, read_running_settings(roll, node))
+    verdict = judge_node(in_effect, severity=severity)
     if verdict.problems:
         problem = verdict.problems[0]
         raise EndedEarly(f"{node} was not stopped: {problem.text}", code=problem.code)
     for warning in verdict.left_to_tasks:
         key = f"{node.id} {warning.text}"
         roll.warn_once(warning.text, roll.label(node), code=warning.code, key=key, is_urgent=True)
-    if not tls.may_change:
+    if severity is Severity.REFUSAL:
         before = roll.tls_in_preflight.get(node.id, NodeTls())
         _warn_if_unchecked(roll, node, find_newly_unchecked(before, tls), "before its stop")
 
@@ -98,8 +102,9 @@ def require_valid_certificates(roll: Roll, batch: Sequence[Broker]) -> None:
 
 
 def _find_invalid_after_tasks(roll: Roll, node: Broker) -> str:
-    before = roll.tls_in_preflight.get(node.id, NodeTls())
-    if not before.may_change or node not in roll.done:
+    before = roll.tls_in_preflight.get(node.id)
+    are_stores_final = _severity(roll, node.id, Moment.PLAN) is Severity.REFUSAL
+    if before is None or are_stores_final or node not in roll.done:
         return ""
     after = NodeTls(unchecked="its new process is not known")
     if jvm := roll.watch.known_jvm(node.id):
@@ -107,6 +112,10 @@ def _find_invalid_after_tasks(roll: Roll, node: Broker) -> str:
             after = host.read_tls(jvm)
     _warn_if_unchecked(roll, node, find_newly_unchecked(before, after), "after its restart")
     return find_newly_invalid(before, after)
+
+
+def _severity(roll: Roll, node_id: int, moment: Moment) -> Severity:
+    return roll.hosts[node_id].severity(Fault.CONFIGURATION, moment)
 
 
 def _warn_if_unchecked(roll: Roll, node: Broker, reason: str, when: str) -> None:

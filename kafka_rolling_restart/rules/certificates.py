@@ -18,6 +18,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from kafka_rolling_restart.model.broker import ranges
 from kafka_rolling_restart.model.changes import Change
+from kafka_rolling_restart.model.severity import Severity
 from kafka_rolling_restart.model.tls import Chain, NodeTls, Store, TlsListener
 from kafka_rolling_restart.model.verdict import Problem
 
@@ -61,9 +62,12 @@ class Expiry:
     listener: str
 
 
-def judge_node(tls: NodeTls, peers: Collection[NodeTls] = ()) -> TlsVerdict:
+def judge_node(
+    tls: NodeTls, peers: Collection[NodeTls] = (), severity: Severity = Severity.REFUSAL
+) -> TlsVerdict:
     """Judge each store once, for all the listeners that use it in the same way. Without ``peers``,
-    they are assumed to have the same trust stores as this node."""
+    they are assumed to have the same trust stores as this node. ``severity`` is that of a store
+    with which the node could not serve."""
     now = datetime.fromtimestamp(tls.now, timezone.utc)
     listeners_of: dict[tuple[Problem, bool], dict[str, None]] = {}
     unchecked = []
@@ -82,7 +86,7 @@ def judge_node(tls: NodeTls, peers: Collection[NodeTls] = ()) -> TlsVerdict:
         text = f"{_listeners(names)}: {problem.text}"
         if not is_fatal:
             warnings.append(replace(problem, text=text))
-        elif tls.may_change:
+        elif severity is not Severity.REFUSAL:
             text += ". Make sure that a task or --while-stopped fixes this before the start"
             warnings.append(replace(problem, text=text))
             left_to_tasks.append(warnings[-1])

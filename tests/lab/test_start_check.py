@@ -86,7 +86,6 @@ class FakeNode:
         self.process_query = SimpleNamespace(unit="")
         hosted_node = SimpleNamespace(
             owner_queries=self,
-            has_tasks=False,
             process_query=self.process_query,
             container=SimpleNamespace(exists=False),
             profile=Profile("service"),

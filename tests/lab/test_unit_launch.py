@@ -18,6 +18,7 @@ from kafka_rolling_restart.hosts.start_check.response import (
     find_warnings,
     judge_configuration,
 )
+from kafka_rolling_restart.model.severity import Fault
 from tests.support.local.node_process import node_process
 from tests.support.local.query_script import isolated_script
 from tests.support.samples import unit_launches
@@ -133,7 +134,7 @@ def test_verdict_on_the_launch(host, launch):
     result = host.check()
     warnings = find_warnings(result)
 
-    assert bool(result.broken) is result.before_stop_may_fix is (launch.verdict == REFUSED)
+    assert bool(result.broken) is (result.fault is Fault.LAUNCH) is (launch.verdict == REFUSED)
     assert [warning.is_urgent for warning in warnings] == [True] * (launch.verdict == WARNED)
     assert launch.reason in result.broken + "".join(warning.text for warning in warnings)
 

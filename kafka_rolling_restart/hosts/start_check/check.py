@@ -7,18 +7,19 @@ from dataclasses import replace
 from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import Unchecked
 from kafka_rolling_restart.hosts.facts import QUERY_TIMEOUT_S, parse
-from kafka_rolling_restart.hosts.node import BEFORE_STOP, HostedNode
+from kafka_rolling_restart.hosts.node import HostedNode
 from kafka_rolling_restart.hosts.start_check.listeners import needs_served, with_served
 from kafka_rolling_restart.hosts.start_check.response import (
     SETTINGS,
     Configuration,
+    describe_fault,
     find_warnings,
     java_lines,
     judge_configuration,
-    may_not_start,
     unchecked_because,
 )
 from kafka_rolling_restart.model.broker import Jvm
+from kafka_rolling_restart.model.severity import Fault, Moment, Severity, severity_of
 from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.parallel import CallTimedOut
@@ -54,40 +55,26 @@ class StartCheck:
         except SshError as error:
             # A failure that was seen stays known. Anything else may have changed meanwhile.
             failed = unchecked_because(str(error), is_failure=True)
-            self.result = replace(failed, broken=self.result.broken)
+            self.result = replace(failed, broken=self.result.broken, fault=self.result.fault)
         else:
             self.result = judge_configuration(output, self.result, jvm.start_ms if jvm else 0)
-        tls = replace(
-            self._with_served(self.result.tls, jvm, program), may_change=self._node.has_tasks
-        )
+        tls = self._with_served(self.result.tls, jvm, program)
         self.result = replace(self.result, tls=tls)
         return self.result
 
     def check_before_stop(self, jvm: Jvm | None, program: str) -> Configuration:
-        """Like `check_running`, once the pre-stop tasks have run. Find nothing if the node's files
-        may still be repaired: see `new_warnings`. A check that worked before gets a second
-        attempt."""
+        """Like `check_running`, once the pre-stop tasks have run. A check that worked before gets a
+        second attempt."""
         had_settings = self.result.settings is not None
         result = self.check_running(jvm, program)
         if had_settings and result.settings is None and not result.broken:
             result = self.check_running(jvm, program)
-        if self.may_be_repaired:
-            return Configuration()
-        self.result = replace(result, tls=replace(result.tls, may_change=False))
-        return self.result
+        return result
 
-    @property
-    def may_be_repaired_after_preflight(self) -> bool:
-        """Whether a task or --before-stop may still repair what the preflight has found."""
-        has_command = BEFORE_STOP in self._node.while_stopped
-        return self._node.has_tasks or (has_command and self.result.before_stop_may_fix)
-
-    @property
-    def may_be_repaired(self) -> bool:
-        """Whether a run with tasks may repair the node's files between its stop and its start."""
-        node = self._node
-        may_start_repair = self.result.has_prelude or not node.is_start_plain
-        return node.has_tasks and (node.has_post_stop_tasks or may_start_repair)
+    def severity(self, fault: Fault, moment: Moment) -> Severity:
+        """Return how serious a fault is for this node, given its unit as of the last check."""
+        does_start_do_more = self.result.has_prelude or not self._node.is_start_plain
+        return severity_of(fault, moment, replace(self._node.repairs, start=does_start_do_more))
 
     def new_warnings(self) -> list[Problem]:
         """Return the warnings that the plan did not have, after a `check_before_stop` that has
@@ -95,8 +82,8 @@ class StartCheck:
         planned = self._node.profile.start_warnings
         warnings = [warning for warning in find_warnings(self.result) if warning not in planned]
         if self.result.broken:
-            text = may_not_start(self.result, is_stopped_anyway=True)
-            warnings.append(Problem(text, code="configuration-broken", is_urgent=True))
+            warning = describe_fault(self.result, Severity.WARNING)
+            warnings.append(replace(warning, is_urgent=True))
         return warnings
 
     def check_stopped(self) -> Configuration:
@@ -183,7 +170,7 @@ class StartCheck:
                 )
         except SshError:
             return tls
-        pairs = java_lines(output)
+        pairs = java_lines(parse(output))
         return replace(
             tls, listeners=tuple(with_served(listener, pairs) for listener in tls.listeners)
         )

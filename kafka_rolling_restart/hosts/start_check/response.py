@@ -18,6 +18,7 @@ from kafka_rolling_restart.hosts.start_check.access import (
 )
 from kafka_rolling_restart.hosts.start_check.listeners import Pairs, parse_listeners
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
+from kafka_rolling_restart.model.severity import Fault, Severity
 from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.model.verdict import Problem
 
@@ -40,6 +41,15 @@ PACKAGES = {  # of the programs that start_check.sh may report as lacking
     "timeout": "coreutils",
     "find": "findutils",
 }
+OUTCOMES = {
+    Severity.REFUSAL: "Fix this first, or skip this check with --no-configuration-check",
+    Severity.REFUSAL_IF_IT_REMAINS: (
+        "Unless this is fixed before its turn, the node will not be stopped"
+    ),
+    Severity.WARNING: (
+        "Unless a task, --while-stopped or its start fixes this, the node will stay DOWN"
+    ),
+}
 # the subjects of `Unchecked`
 SETTINGS = "the configuration"
 LOG_DIRS = "the log directories"
@@ -51,8 +61,8 @@ class Configuration:
 
     broken: str = ""
     """The reason why it could not, as Kafka or Java reports it."""
-    before_stop_may_fix: bool = False
-    """Whether that reason is only about Java, its launch, or who may read the properties file."""
+    fault: Fault = Fault.CONFIGURATION
+    """The kind of that reason."""
     launch_doubts: tuple[str, ...] = ()
     """Reasons why Java would not start, unless the unit or an edited start script corrects them."""
     doubts: tuple[str, ...] = ()
@@ -85,31 +95,32 @@ class Configuration:
 def judge_configuration(output: str, before: Configuration, started_ms: int = 0) -> Configuration:
     """Interpret the response to `configuration`. If no file has changed, Kafka's verdict is that of
     ``before``. ``started_ms`` is when the node's process started."""
-    values = dict(parse(output))
+    response = parse(output)
+    values = dict(response)
     mark = values.get("mark", "")
     now = float(values["clock"]) if values.get("clock", "").isdecimal() else 0.0
     if mark and mark == before.mark:
         verdict = replace(before, tls=replace(before.tls, now=now))
     else:
-        verdict = _judge_new_check(output, now, started_ms)
+        verdict = _judge_new_check(response, now, started_ms)
     verdict = replace(verdict, has_prelude="prelude" in values)
-    configuration = _with_launch(replace(verdict, denials=describe_denials(parse(output))), output)
+    configuration = _with_launch(replace(verdict, denials=describe_denials(response)), response)
     # The fingerprint covers neither those paths nor the launch, so such a result must not be kept.
     return configuration if configuration == verdict else replace(configuration, mark="")
 
 
-def _with_launch(configuration: Configuration, output: str) -> Configuration:
+def _with_launch(configuration: Configuration, response: Pairs) -> Configuration:
     """Add the findings of `unit_launch.sh`."""
-    pairs = java_lines(output)
+    pairs = java_lines(response)
     configuration = replace(configuration, launch_doubts=_values(pairs, "launch_doubt"))
     if reasons := _values(pairs, "launch_broken"):
         return replace(
             configuration,
             broken="; ".join(filter(None, (configuration.broken, *reasons))),
-            before_stop_may_fix=configuration.before_stop_may_fix or not configuration.broken,
+            fault=configuration.fault if configuration.broken else Fault.LAUNCH,
         )
     # If Kafka's check did not run either, its reason explains both.
-    if "launch_unfinished" in dict(parse(output)) and configuration.settings is not None:
+    if "launch_unfinished" in dict(response) and configuration.settings is not None:
         return replace(
             configuration,
             unchecked=(*configuration.unchecked, LAUNCH_UNFINISHED),
@@ -118,21 +129,21 @@ def _with_launch(configuration: Configuration, output: str) -> Configuration:
     return configuration
 
 
-def _judge_new_check(output: str, now: float, started_ms: int) -> Configuration:
-    values = dict(parse(output))
+def _judge_new_check(response: Pairs, now: float, started_ms: int) -> Configuration:
+    values = dict(response)
     mark = values.get("mark", "")
     path = values.get("properties", "")
     if "missing" in values:
         return Configuration(broken=f"its unit names the file {path}, which does not exist")
     if "forbidden" in values:
         reason = describe_forbidden_file(values["user"], path)
-        return Configuration(broken=reason, before_stop_may_fix=True)
-    pairs = java_lines(output)
+        return Configuration(broken=reason, fault=Fault.LAUNCH)
+    pairs = java_lines(response)
     if too_old := _describe_old_java(pairs):
-        return Configuration(broken=too_old, before_stop_may_fix=True)
+        return Configuration(broken=too_old, fault=Fault.LAUNCH)
     # A response that is too long loses its beginning, and a missing line is not a missing setting.
     if not {"begun", "finished"} <= dict(pairs).keys():
-        return _judge_unfinished(parse(output))
+        return _judge_unfinished(response)
     settings = _parse_settings(pairs, started_ms, path, is_path_certain="uncertain" not in values)
     listeners = parse_listeners(pairs, settings or NextSettings(), started_ms)
     unchecked = _values(pairs, "unchecked")
@@ -201,9 +212,8 @@ def unchecked_because(reason: str, is_failure: bool = False) -> Configuration:
     return Configuration(unchecked=(reason,), failures=failures, tls=NodeTls(unchecked=reason))
 
 
-def java_lines(output: str) -> Pairs:
+def java_lines(pairs: Pairs) -> Pairs:
     """Return the lines of a response that come from the Java classes, without their prefix."""
-    pairs = parse(output)
     return [(key.removeprefix(FROM_JAVA), text) for key, text in pairs if key.startswith(FROM_JAVA)]
 
 
@@ -257,20 +267,10 @@ def _parse_definitions(compressed: str) -> Mapping[str, Definition]:
     return {name: Definition(type_name, default) for name, type_name, default in lines}
 
 
-def cannot_start(configuration: Configuration) -> str:
-    return (
-        f"it would fail to start with its current configuration: {configuration.broken}. Fix this "
-        "first, or skip this check with --no-configuration-check"
-    )
-
-
-def may_not_start(configuration: Configuration, is_stopped_anyway: bool) -> str:
-    outcome = "Unless this is fixed before its turn, the node will not be stopped"
-    if is_stopped_anyway:
-        outcome = "Unless a task, --while-stopped or its start fixes this, the node will stay DOWN"
-    return (
-        f"it would fail to start with its current configuration: {configuration.broken}. {outcome}"
-    )
+def describe_fault(configuration: Configuration, severity: Severity) -> Problem:
+    """Return the refusal or the warning for a configuration that is broken."""
+    text = f"it would fail to start with its current configuration: {configuration.broken}"
+    return Problem(f"{text}. {OUTCOMES[severity]}", code="configuration-broken")
 
 
 def find_warnings(configuration: Configuration) -> tuple[Problem, ...]:

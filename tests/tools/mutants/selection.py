@@ -23,6 +23,7 @@ CRITICAL_PATHS = (
     "rules/out_of_sync.py",
     "rules/raised_min_isr.py",
     "rules/certificates.py",
+    "model/severity.py",
     "roll/gate",
     "roll/certificates.py",
     "cluster/watch.py",

@@ -44,6 +44,7 @@ from kafka_rolling_restart.hosts.log_errors import (
 from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
+from kafka_rolling_restart.model.severity import Fault, Moment, Severity
 from tests.support.fakes.shell import FakeShell
 from tests.support.local.query_script import java_lines, query_output, run_in_shell, unit_lines
 
@@ -378,8 +379,9 @@ def test_unit_that_runs_a_new_container_may_repair_what_a_task_deployed(verb, is
     host = Host(shell, "systemctl stop kafka", "systemctl start kafka", has_tasks=True)
     host.preflight(jvm=None)
 
-    assert bool(host.read_configuration(jvm=None).broken) is is_refused
-    assert host.last_configuration.broken
+    assert host.read_configuration(jvm=None).broken
+    severity = host.severity(Fault.CONFIGURATION, Moment.BEFORE_STOP)
+    assert severity is (Severity.REFUSAL if is_refused else Severity.WARNING)
 
 
 def test_volumes_are_unchecked_if_only_the_metadata_directory_is_known() -> None:

@@ -20,6 +20,7 @@ from kafka_rolling_restart.hosts.ssh.client import PRINT_BEGIN, _own_lines
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
+from kafka_rolling_restart.model.severity import Fault, Moment, Severity
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.settings.secret import Secret
 from tests.support.fakes.shell import C_LOCALE_PREFIX, FakeShell, finish
@@ -125,8 +126,10 @@ def test_preflight_detects_a_broken_configuration_and_changed_files(has_tasks: b
     assert codes_of(readiness.problems) == ([] if has_tasks else ["configuration-broken"])
     assert codes_of(readiness.warnings) == (["configuration-broken"] if has_tasks else [])
     assert not readiness.unchecked
-    # The check right before the stop also ignores the rejection if there are post-stop tasks.
-    assert bool(host.read_configuration(JVM).broken) is not has_tasks
+    # Right before the stop, the rejection is also only a warning if there are post-stop tasks.
+    assert host.read_configuration(JVM).broken
+    severity = host.severity(Fault.CONFIGURATION, Moment.BEFORE_STOP)
+    assert severity is (Severity.WARNING if has_tasks else Severity.REFUSAL)
     # Without a process, there is no start time to compare the file with.
     assert host.preflight(jvm=None).change is None
 

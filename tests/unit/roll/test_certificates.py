@@ -9,6 +9,7 @@ from kafka_rolling_restart.hosts.base import Readiness
 from kafka_rolling_restart.hosts.start_check.listeners import needs_served
 from kafka_rolling_restart.hosts.start_check.response import Configuration
 from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
+from kafka_rolling_restart.model.severity import Repairs
 from kafka_rolling_restart.model.tls import NodeTls, Store, TlsListener
 from kafka_rolling_restart.roll.certificates import (
     report_earliest_expiry,
@@ -29,19 +30,20 @@ def node_tls_with(chain, now):
     )
     if needs_served(listener, now):
         listener = replace(listener, served=chain)
-    return NodeTls((listener,), now, may_change=True)
+    return NodeTls((listener,), now)
 
 
 class TlsWorld(World):
     """Four brokers, two at a time, with the same TLS listeners before and after their restarts."""
 
-    def __init__(self, tls_before, tls_after):
+    def __init__(self, tls_before, tls_after, has_tasks=True):
         super().__init__(FOUR_BROKERS_IN_PAIRS)
         self.tls_before = tls_before
         for host in self.hosts:
             host.read_tls = lambda _jvm: tls_after
             host.read_configuration = lambda _jvm: Configuration()
-            tls_before_stop = tls_before if tls_before.may_change else tls_after
+            host._node.repairs = Repairs(task=has_tasks, post_stop_task=has_tasks)
+            tls_before_stop = tls_before if has_tasks else tls_after
             host._start_check.result = Configuration(tls=tls_before_stop)
 
     def make_roll(self):
@@ -91,13 +93,12 @@ def test_certificates_installed_by_tasks_are_checked_after_the_first_batch(
 @pytest.mark.parametrize("has_tasks", [True, False], ids=["after a restart", "before a stop"])
 @pytest.mark.parametrize("is_readable", [True, False])
 def test_node_whose_certificates_cannot_be_read_gets_a_warning(tmp_path, has_tasks, is_readable):
-    """Tasks may replace certificates (``may_change``), so a run with tasks checks them after each
-    restart instead of before each stop. Either way, each of the four brokers gets its own
-    warning."""
+    """Tasks may replace certificates, so a run with tasks checks them after each restart instead
+    of before each stop. Either way, each of the four brokers gets its own warning."""
     chain = chain_of(CertificateAuthority(tmp_path).issue("broker"))
-    tls_before = replace(node_tls_with(chain, time.time()), may_change=has_tasks)
+    tls_before = node_tls_with(chain, time.time())
     tls_after = tls_before if is_readable else NodeTls(unchecked="timed out")
-    world = TlsWorld(tls_before, tls_after)
+    world = TlsWorld(tls_before, tls_after, has_tasks)
 
     assert world.run().exit_code == 0
 
@@ -109,9 +110,9 @@ def test_certificate_that_has_become_invalid_since_the_preflight_prevents_the_st
     authority = CertificateAuthority(tmp_path)
     valid = chain_of(authority.issue("valid"))
     expired = chain_of(authority.issue("expired", days=-1))
-    tls_before = replace(node_tls_with(valid, time.time()), may_change=False)
+    tls_before = node_tls_with(valid, time.time())
     listener = TlsListener("A", Store("the key store", certificates=expired), served=valid)
-    world = TlsWorld(tls_before, replace(tls_before, listeners=(listener,)))
+    world = TlsWorld(tls_before, replace(tls_before, listeners=(listener,)), has_tasks=False)
 
     world.run()
 
@@ -123,7 +124,7 @@ def test_store_that_a_task_may_replace_is_not_judged_before_the_restart(tmp_path
     chain = chain_of(CertificateAuthority(tmp_path).issue("broker", days=100))
     now = time.time()
     world = TlsWorld(node_tls_with(chain, now), node_tls_with(chain, now + 101 * DAY_S))
-    unreadable = NodeTls(unchecked="no such file", may_change=True)
+    unreadable = NodeTls(unchecked="no such file")
     world.hosts[0]._start_check.result = Configuration(tls=unreadable)
     roll = world.make_roll()
 
@@ -145,13 +146,13 @@ def test_expired_certificate_that_a_task_may_replace_gets_a_warning_before_the_s
     assert len(warnings) == 4
 
 
-@pytest.mark.parametrize("may_change", [True, False])
-def test_expired_store_that_a_dynamic_setting_overrides_is_ignored(tmp_path, may_change):
+@pytest.mark.parametrize("has_tasks", [True, False])
+def test_expired_store_that_a_dynamic_setting_overrides_is_ignored(tmp_path, has_tasks):
     authority = CertificateAuthority(tmp_path)
     expired = Store("the key store", certificates=chain_of(authority.issue("expired", days=-1)))
     listener = TlsListener("A", expired, served=chain_of(authority.issue("renewed")))
-    tls = NodeTls((listener,), time.time(), may_change=may_change)
-    world = TlsWorld(tls, tls)
+    tls = NodeTls((listener,), time.time())
+    world = TlsWorld(tls, tls, has_tasks)
     roll = world.make_roll()
     name = "listener.name.a.ssl.keystore.location"
     override = DynamicSetting(name, "/renewed.p12", is_cluster_wide=False)

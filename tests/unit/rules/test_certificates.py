@@ -9,6 +9,7 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from kafka_rolling_restart.model.severity import Severity
 from kafka_rolling_restart.model.tls import Chain, NodeTls, Store, TlsListener
 from kafka_rolling_restart.rules.certificates import (
     earliest_expiry,
@@ -48,8 +49,8 @@ class Codes:
     warnings: list[str] = field(default_factory=list)
 
 
-def verdict_codes(tls: NodeTls) -> Codes:
-    verdict = judge_node(tls)
+def verdict_codes(tls: NodeTls, severity: Severity = Severity.REFUSAL) -> Codes:
+    verdict = judge_node(tls, severity=severity)
     return Codes(
         problems=[problem.code for problem in verdict.problems],
         warnings=[warning.code for warning in verdict.warnings],
@@ -109,10 +110,11 @@ def test_an_expired_certificate_is_only_a_warning_if_the_restart_may_be_harmless
         node_with_certificate(expired_chain, served=expired_chain),
         # The node uses the certificate only as a client.
         node_with_certificate(expired_chain, is_server=False),
-        # A task may replace the key store before the start.
-        replace(node_with_certificate(expired_chain), may_change=True),
     ):
         assert verdict_codes(tls) == Codes(warnings=[INVALID])
+    # A task may replace the key store before the start.
+    tls = node_with_certificate(expired_chain)
+    assert verdict_codes(tls, Severity.WARNING) == Codes(warnings=[INVALID])
     # The restart is refused if it replaces a valid certificate, or if other nodes must accept
     # the expired one (`is_internal`).
     assert verdict_codes(node_with_certificate(expired_chain, served=issue_chain(ca))) == Codes(

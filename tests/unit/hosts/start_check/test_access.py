@@ -18,6 +18,7 @@ from kafka_rolling_restart.hosts.start_check.response import (
     Configuration,
     judge_configuration,
 )
+from kafka_rolling_restart.model.severity import Fault
 from tests.support.effort import effort
 from tests.support.local.node_process import node_process
 from tests.support.local.query_script import isolated_script
@@ -98,7 +99,7 @@ def test_unreadable_file_is_refused_if_the_unit_keeps_its_user(host, options):
     result = host.check(ITS_UNIT, f"Group={NODE_USER}", **options)
 
     assert f"`chown {NODE_USER} {host.properties}`" in result.broken
-    assert result.before_stop_may_fix
+    assert result.fault is Fault.LAUNCH
 
 
 UNITS_THAT_MAY_DIFFER = [

@@ -29,6 +29,7 @@ from kafka_rolling_restart.hosts.start_check.response import (
     Configuration,
     judge_configuration,
 )
+from kafka_rolling_restart.model.severity import Fault
 from tests.lab.host_scripts.process import alive
 from tests.support.local.node_process import node_process
 from tests.support.local.query_script import isolated_script, run_in_shell, run_query
@@ -507,7 +508,7 @@ def test_a_java_that_is_too_old_is_fatal_unless_the_next_start_may_use_another(
     result = check_with_old_java(node, unit.format(directory=directory))
 
     assert ("needs Java 17, but would be started with Java 11" in result.broken) == is_broken
-    assert result.before_stop_may_fix == is_broken
+    assert (result.fault is Fault.LAUNCH) == is_broken
     assert (f"{directory}/jvm/17/bin/java" in "".join(result.unchecked)) == is_unchecked
 
 
