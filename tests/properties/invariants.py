@@ -334,6 +334,20 @@ def guards_start_stopped_nodes_after_termination(run: SimulatedRun) -> None:
                 assert server.id in run.result.eventually_up, f"broker {server.id} was left down"
 
 
+def leaves_no_guard_armed(run: SimulatedRun) -> None:
+    """A run that ends by itself, with all nodes back and all hosts reachable, disarms every guard.
+
+    An armed guard would undo an operator's next stop. One stays on purpose if a stop command has
+    hit another node instead of its own, because that command may yet take effect.
+    """
+    if run.was_terminated or run.result.exit_code == 5 or has_ssh_fault(run.schedule):
+        return
+    may_yet_stop = set()
+    if run.world.roll.wrong_stop.option:
+        may_yet_stop = {node.id for node in run.world.roll.pending} & set(run.world.stopped_ids)
+    assert run.result.guarded <= may_yet_stop
+
+
 def starts_reliably(server: Server) -> bool:
     return not server.behaviour.start_attempts and not server.behaviour.crashes_after_s
 
@@ -1049,13 +1063,13 @@ def starts_stopped_nodes_even_without_quorum(run: SimulatedRun) -> None:
 
 def has_host_fault(schedule: Schedule) -> bool:
     """Return whether a fault hides a process from the tool, or blocks its commands to a host."""
-    host_faults = (
-        FaultKind.SSH_REFUSED,
-        FaultKind.SSH_TIMES_OUT,
-        FaultKind.SSH_CUT,
-        FaultKind.DUPLICATE_PROCESS,
-    )
-    return any(fault.kind in host_faults for fault in schedule.faults)
+    hides_process = any(fault.kind is FaultKind.DUPLICATE_PROCESS for fault in schedule.faults)
+    return hides_process or has_ssh_fault(schedule)
+
+
+def has_ssh_fault(schedule: Schedule) -> bool:
+    ssh_faults = (FaultKind.SSH_REFUSED, FaultKind.SSH_TIMES_OUT, FaultKind.SSH_CUT)
+    return any(fault.kind in ssh_faults for fault in schedule.faults)
 
 
 # Invariants about busy clusters

@@ -50,6 +50,10 @@ class GuardScript(StrictAttributes):
         self.line = ""  # the last instruction
         self._initial_node_count = 0  # how many nodes ran on the machine when the guard was armed
 
+    @property
+    def is_armed(self) -> bool:
+        return self._old_jvm is not None and not self.has_ended
+
     # The tool's side of the connection
 
     def say(self, line: str) -> None:

@@ -49,3 +49,4 @@ class RunResult:
     internal_error: str = ""
     # Nodes that are still serving during a controlled shutdown.
     stopping: frozenset[int] = frozenset()
+    guarded: frozenset[int] = frozenset()  # nodes whose guard is still armed

@@ -814,6 +814,11 @@ class World(StrictAttributes):
             for server in self.servers
             if server.registered and server.jvm.is_stop_requested
         )
+        guarded = frozenset(
+            server.id
+            for server in self.servers
+            if any(guard.is_armed for guard in self.guards_of(server))
+        )
         return RunResult(
             exit_code,
             at=self.clock.now(),
@@ -822,6 +827,7 @@ class World(StrictAttributes):
             is_registry_down=is_unreachable,
             internal_error=traceback,
             stopping=stopping,
+            guarded=guarded,
         )
 
     def _up_ids(self) -> frozenset[int]:

@@ -207,6 +207,7 @@ def _bring_back(
                 text = str(error).removeprefix(f"{other} ")
                 roll.report.warn(text, roll.label(other), code=error.code)
             continue
+        rescue.host.guard.rest()
         is_complete = not roll.tasks.any or roll.record(other).complete
         problem = f"was stopped by the stop command for {broker}"
         roll.mark_back(other, jvm, roll.clock.now(), complete=is_complete, problem=problem)

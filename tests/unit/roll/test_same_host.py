@@ -330,3 +330,13 @@ def test_membership_request_includes_all_brokers_of_the_batch() -> None:
     neighbours_of(roll, broker_1, batch=[broker_1, broker_2]).find_without_host()
 
     assert sorted(requested_ids) == [1, 2, 3]
+
+
+def test_guards_of_the_neighbours_are_disarmed_once_they_are_back() -> None:
+    world = World(on_one_machine(*[HEALTHY_BROKER] * 3, max_unavailable=1))
+
+    result = world.run()
+
+    assert (result.exit_code, world.ending.code) == (ExitStatus.ENDED_EARLY, "stopped-another-node")
+    assert all(world.guards_of(server)[-1].was_watching for server in world.servers[:3])
+    assert result.guarded == set()
