@@ -164,15 +164,42 @@ have_unit_files_changed() {
     [ -n "$(find "$@" -type l -cnewer "$loaded"; find -L "$@" -type f -cnewer "$loaded")" ]
 } 2> /dev/null
 
-# say_dependents NAME: the active services that stop with a unit, and that its start does not bring back
+# list_stopped_with UNIT, list_pulled_in UNIT: the units that its stop also stops, and that its start also starts
+list_stopped_with() {
+    systemctl show -p RequiredBy -p BoundBy -p ConsistsOf "$1" | sed -En 's/^(RequiredBy|BoundBy|ConsistsOf)=//p'
+}
+
+list_pulled_in() {
+    systemctl show -p Wants -p Requires -p BindsTo -p Upholds "$1" | sed -En 's/^(Wants|Requires|BindsTo|Upholds)=//p'
+}
+
+# say_dependents NAME: the active units that stop with a unit, directly or through each other, and what may
+# start them again
 say_dependents() {
-    started=$(systemctl show -p Wants -p Requires -p BindsTo -p Upholds "$1.service" | tr '=\n' '  ')
-    for other in $(systemctl show -p RequiredBy -p BoundBy -p ConsistsOf "$1.service" |
-        sed -En 's/^(RequiredBy|BoundBy|ConsistsOf)=//p'); do
-        case "$started " in *" $other "*) continue ;; esac
-        case $other in *.service) ! systemctl is-active -q "$other" || say dependent "$other" ;; esac
-    done | sort -u | tr '\n' ' ' | sed 's/ dependent / /g'
-    echo
+    own=$1.service dependents=
+    set -- "$own"
+    while [ $# -gt 0 ]; do
+        say "pulled_in_by:$1" "$(list_pulled_in "$1" | tr '\n' ' ')"
+        for other in $(list_stopped_with "$1"); do
+            case " $own$dependents " in *" $other "*) continue ;; esac
+            systemctl is-active -q "$other" || continue
+            dependents="$dependents $other"
+            set -- "$@" "$other"
+        done
+        shift
+    done
+    [ -n "$dependents" ] || return 0
+    say "dependent$dependents"
+    ! systemctl show -p ExecStartPost "$own" | grep -q '^ExecStartPost=.' || say start_post yes
+} 2> /dev/null
+
+# say_if_tmp_is_private NAME: a process keeps its private /tmp if PrivateTmp= is removed from its unit
+say_if_tmp_is_private() {
+    shown=$(systemctl show -p PrivateTmp -p MainPID "$1.service")
+    mounts=/proc/$(say "$shown" | sed -n 's/^MainPID=//p')/mountinfo
+    if say "$shown" | grep -qx PrivateTmp=yes || grep -q '/systemd-private-[^ ]* /tmp ' "$mounts"; then
+        say PrivateTmp yes
+    fi
 } 2> /dev/null
 
 # find_group DIRECTORY: find the control group of a process in systemd, by its directory in /proc
@@ -414,7 +441,7 @@ process() {
 }
 
 # unit NAME: its state in systemd, whether there is an init script of this name, which `service` runs
-# without systemd, and how the unit calls kafka-server-stop
+# without systemd, what else its stop does, and how the unit calls kafka-server-stop
 unit() {
     say_now
     say_unit "$1"
@@ -438,6 +465,7 @@ unit() {
         say service missing
     fi 2> /dev/null
     say_dependents "$1"
+    say_if_tmp_is_private "$1"
     stop=$(systemctl show -p ExecStop "$1.service" 2> /dev/null)
     script=${stop#*path=}
     say kills "$({ printf '%s\n' "$stop" && cat "${script%% *}"; } 2> /dev/null |

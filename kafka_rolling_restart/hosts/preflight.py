@@ -7,7 +7,7 @@ directory. If a step of the run may repair it, add it to `_find_faults`. A skipp
 What later steps of the run need to know about the node goes into its `Profile`, in `_make_profile`.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -38,6 +38,7 @@ from kafka_rolling_restart.hosts.start_check.response import (
     describe_fault,
     find_warnings,
 )
+from kafka_rolling_restart.hosts.stop_effects import find_dependent_units, find_private_data
 from kafka_rolling_restart.hosts.sudo import Account
 from kafka_rolling_restart.hosts.unit import (
     Unit,
@@ -118,7 +119,8 @@ class HostPreflight:
         profile = self._make_profile(units, process, is_visible, visible_jvm)
 
         configuration = self._start_check.check_running(visible_jvm, profile.program)
-        for finding, severity in self._find_faults(configuration, units):
+        other_node_units = _units_of_other_nodes(process, visible_jvm or process.jvm)
+        for finding, severity in self._find_faults(configuration, units, other_node_units):
             if severity is Severity.REFUSAL:
                 problems.append(finding)
             else:
@@ -243,9 +245,9 @@ class HostPreflight:
     # What the run may repair
 
     def _find_faults(
-        self, configuration: Configuration, units: _Units
+        self, configuration: Configuration, units: _Units, other_node_units: Collection[str]
     ) -> Iterator[tuple[Problem, Severity]]:
-        """Yield the findings that refuse the run, unless one of its steps may repair them."""
+        """Yield the findings whose severity depends on what a step of the run may repair."""
         if configuration.broken:
             severity = self._start_check.severity(configuration.fault, Moment.PLAN)
             yield describe_fault(configuration, severity), severity
@@ -256,6 +258,7 @@ class HostPreflight:
             if not self._start_check.is_enabled:
                 severity = Severity.WARNING
             yield replace(removal, is_urgent=severity is not Severity.REFUSAL), severity
+        yield from find_dependent_units(self._node, units.stop_properties, other_node_units)
 
     # The log directories
 
@@ -347,7 +350,8 @@ class HostPreflight:
         self, units: _Units, process: HostProcess, profile: Profile, kills_at_logout: bool
     ) -> Iterator[Problem]:
         yield from self._node.container.find_data_loss()
-        yield from self._find_dependent_units(units)
+        if not (self._node.container.exists or process.is_in_container):  # it has its own /tmp
+            yield from find_private_data(units.stop_properties, profile.data_dirs)
         if self._node.process_query.unit:  # without a unit, a start may run as long as the node
             yield from self._find_earlier_commands("start")
         yield from self._find_old_guard()
@@ -357,17 +361,6 @@ class HostPreflight:
             dies_at_logout=kills_at_logout and units.start_unit is None,
             user_id=profile.owner.partition(" ")[0],
         )
-
-    def _find_dependent_units(self, units: _Units) -> Iterator[Problem]:
-        """Warn about units that stop with the node, and that its start does not bring back."""
-        others = units.stop_properties.get("dependent", "").strip()
-        if others and not self._node.reboots:  # a reboot starts them again
-            text = (
-                f"`{self._node.stop_command}` also stops {others} (Requires=, BindsTo= or "
-                "PartOf=), and the start command does not start it again. Add it to "
-                "--start-command, or change the dependency to Wants="
-            )
-            yield Problem(text, code="stop-ends-dependent-unit")
 
     def _find_earlier_commands(self, verbs: str) -> Iterator[Problem]:
         """Report a command of an earlier run that is still running: it may take effect while
@@ -397,6 +390,11 @@ class HostPreflight:
     def _is_running(self, pattern: str) -> bool:
         """Return whether the host shows a process whose command line matches."""
         return ("found", "0") in parse(self._queries.send(QUERY_TIMEOUT_S, "command_runs", pattern))
+
+
+def _units_of_other_nodes(process: HostProcess, own_jvm: Jvm | None) -> set[str]:
+    own_pid = own_jvm.pid if own_jvm else None
+    return {unit for pid, unit in process.lookalike_units.items() if pid != own_pid}
 
 
 def _find_volatile_data(types: Mapping[str, str]) -> Iterator[Problem]:

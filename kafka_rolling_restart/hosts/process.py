@@ -76,6 +76,7 @@ def choose(output: str, query: ProcessQuery) -> HostProcess:
         result,
         machine=(host.boot, host.space),
         lookalikes=tuple(process.pid for process in matching),
+        lookalike_units={process.pid: process.service for process in matching},
         neighbour_ids=frozenset(process.settings.node_id for process in others) - {None},
         is_neighbour_stopping=any(process.is_stopping for process in others),
     )

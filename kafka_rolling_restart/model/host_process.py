@@ -1,6 +1,6 @@
 """A node's process and its systemd unit, as the host reports them."""
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, field
 
 from kafka_rolling_restart.model.broker import Jvm
@@ -58,6 +58,8 @@ class HostProcess:
     """Whether it is BLIND because the commands target the process of another node."""
     lookalikes: tuple[int, ...] = ()
     """The pids of all processes that look like a node, including this node's own."""
+    lookalike_units: Mapping[int, str] = field(default_factory=dict, compare=False)
+    """The systemd service of each of those pids, or "" for a process that has none."""
     neighbour_ids: frozenset[int | None] = frozenset()
     """The node ids of the other lookalikes, as far as they are known."""
     is_neighbour_stopping: bool = False

@@ -15,6 +15,7 @@ class Fault(Enum):
     LAUNCH = auto()  # only Java, what the unit needs and launches, or the access to that file
     STALE_UNIT = auto()  # the unit has changed on disk, and systemd has not reloaded it
     DELETED_CONTAINER = auto()  # the stop deletes the container that the start needs
+    DEPENDENT_NODE = auto()  # the stop also stops the unit of another node
 
 
 class Moment(Enum):
@@ -56,8 +57,10 @@ def _may_be_repaired_before_stop(fault: Fault, repairs: Repairs) -> bool:
 
 
 def _may_be_repaired_after_stop(fault: Fault, repairs: Repairs) -> bool:
-    # These are not checked again before the stop, so it does not matter when a task runs.
+    # These three are not checked again before the stop, so it does not matter when a task runs.
     if fault in (Fault.STALE_UNIT, Fault.DELETED_CONTAINER):
         return repairs.task or repairs.reboot
+    if fault is Fault.DEPENDENT_NODE:
+        return repairs.task or repairs.start
     # A start may apply what a task has deployed. Without a task, it is unlikely to be the fix.
     return repairs.post_stop_task or (repairs.task and repairs.start)

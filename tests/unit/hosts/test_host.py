@@ -1122,3 +1122,4 @@ def test_dependent_unit_that_would_stay_down_gets_a_warning(tmp_path):
 
     assert warning.code == "stop-ends-dependent-unit"
     assert "also stops connect.service (Requires=" in warning.text
+    assert warning.is_urgent

@@ -1,0 +1,96 @@
+"""Find out what else systemd does when it stops a node's unit: it stops the units that depend on
+that one, and deletes its private /tmp.
+
+``properties`` is the host's response to `unit` for the unit of the stop command.
+"""
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from kafka_rolling_restart.hosts.node import BEFORE_STOP, HostedNode
+from kafka_rolling_restart.hosts.unit import SERVICE, unit_and_verb
+from kafka_rolling_restart.model.severity import Fault, Moment, Severity, severity_of
+from kafka_rolling_restart.model.verdict import Problem
+from kafka_rolling_restart.text import quoted
+
+ENDS_DEPENDENT = "stop-ends-dependent-unit"
+START_WORDS = frozenset({"start", "restart", "reload-or-restart"})
+USE_WANTS = "Change that dependency to Wants= and run `systemctl daemon-reload`"
+
+
+def find_dependent_units(
+    node: HostedNode, properties: Mapping[str, str], other_node_units: Collection[str]
+) -> Iterator[tuple[Problem, Severity]]:
+    """Report the services that stop with the node, if they stay stopped or run another node."""
+    if node.reboots:  # a reboot starts them again, and is refused on a host with several nodes
+        return
+    own_name, verb = unit_and_verb(node.stop_command)
+    dependents = sorted(properties.get("dependent", "").split())
+    commands = [text for option, text in node.while_stopped.items() if option != BEFORE_STOP]
+    named = [unit for unit in dependents if _is_started_by([node.start_command, *commands], unit)]
+    started = _with_pulled_in([own_name + SERVICE, *named], properties)
+    # `systemctl kill` and --job-mode=ignore-dependencies stop only the units with BindsTo=.
+    is_certain = verb == "stop" and "ignore-" not in node.stop_command
+
+    def describe_stop(units: Sequence[str]) -> str:
+        stops = "also stops" if is_certain else "may also stop"
+        return f"`{node.stop_command}` {stops} {', '.join(units)} (Requires=, BindsTo= or PartOf=)"
+
+    left_stopped = []
+    for unit in dependents:
+        if unit in other_node_units:
+            may_start_it = unit in started or "start_post" in properties or not node.is_start_plain
+            repairs = replace(node.repairs, start=may_start_it or not is_certain)
+            text = (
+                f"{describe_stop([unit])}. That unit runs another Kafka node, which would be "
+                f"stopped without any check. {USE_WANTS}"
+            )
+            severity = severity_of(Fault.DEPENDENT_NODE, Moment.PLAN, repairs)
+            yield Problem(text, code=ENDS_DEPENDENT, is_urgent=True), severity
+        elif unit.endswith(SERVICE) and unit not in started:
+            left_stopped.append(unit)
+    if left_stopped:
+        advice = _advise_after_start(left_stopped, "--after-start" in node.while_stopped)
+        text = f"{describe_stop(left_stopped)}, which would stay stopped. {USE_WANTS}, or {advice}"
+        yield Problem(text, code=ENDS_DEPENDENT, is_urgent=is_certain), Severity.WARNING
+
+
+def _is_started_by(command_lines: Iterable[str], unit: str) -> bool:
+    """Return whether one command in these lines has both the unit's name and a verb that starts."""
+    for command in re.split(r"[;&|\n]", "\n".join(command_lines).replace("\\\n", "")):
+        words = set(re.split(r"[\s/()'\"]", command))
+        if words & START_WORDS and words & {unit, unit.removesuffix(SERVICE)}:
+            return True
+    return False
+
+
+def _with_pulled_in(units: Iterable[str], properties: Mapping[str, str]) -> set[str]:
+    """Return these units, and those that systemd starts together with them."""
+    started: set[str] = set()
+    pending = set(units)
+    while pending:
+        unit = pending.pop()
+        started.add(unit)
+        pending |= set(properties.get(f"pulled_in_by:{unit}", "").split()) - started
+    return started
+
+
+def _advise_after_start(units: Sequence[str], has_option: bool) -> str:
+    command = "systemctl start " + " ".join(quoted(unit.removesuffix(SERVICE)) for unit in units)
+    if has_option:  # a second one would replace it
+        return f"add `{command}` to the command of --after-start"
+    return f"add --after-start {quoted(command)}"
+
+
+def find_private_data(properties: Mapping[str, str], log_dirs: Sequence[str]) -> Iterator[Problem]:
+    """Warn about log directories in a unit's private /tmp or /var/tmp."""
+    private = [path for path in log_dirs if f"{path}/".startswith(("/tmp/", "/var/tmp/"))]
+    if private and properties.get("PrivateTmp") == "yes":
+        text = (
+            f"the restart may DELETE ITS DATA in {', '.join(private)}: with PrivateTmp=yes, "
+            "systemd deletes the unit's /tmp and /var/tmp at each stop. If you confirm this plan "
+            "at the prompt, the run continues after the loss. First make sure that every partition "
+            "has a replica on another broker, and configure a log directory on a persistent disk"
+        )
+        yield Problem(text, code="stop-loses-data", is_urgent=True)
