@@ -222,7 +222,7 @@ container_exit() {
 container_log() {
     engine=$1 container=$2
     shift 2
-    text=$(run_engine 3 logs --since "$5s" --tail 300 "$container" 2>&1) || text=
+    text=$(run_engine 3 logs --since "$5s" --tail 500 "$container" 2>&1) || text=
     if printf '%s\n' "$text" | grep -Eq -e "${7:-.}"; then
         say source journal # as there, all lines are recent, whatever the times in them
         printf '%s\n' "$text" | grep -Ev '^[A-Za-z_][A-Za-z0-9_]*=' | last_lines 48000 | sed 's/^/log /'

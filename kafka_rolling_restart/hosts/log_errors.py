@@ -26,6 +26,7 @@ ERROR = re.compile(
 WITHOUT_REASON = re.compile(
     r"Exiting Kafka due to fatal|Could not create the Java Virtual Machine"
     r"|A fatal exception has occurred|Error occurred during initialization of"
+    r"|Graceful shutdown of RaftClient|before graceful shutdown completed"
 )
 # A JVM that rejects its options gives the reason on a line of its own, without the word "error".
 AFTER_JVM_REASON = "Error: Could not create the Java Virtual Machine"

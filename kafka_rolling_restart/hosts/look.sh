@@ -366,7 +366,7 @@ find_java() {
 
 # read_journal ARGUMENT...: with sudo only if that is needed, and allowed without a password
 read_journal() {
-    set -- journalctl -q --no-pager -o cat -n 300 "$@"
+    set -- journalctl -q --no-pager -o cat -n 500 "$@"
     text=$(timeout 3 "$@")
     if [ -z "$text" ] && sudo -n -l "$@" > /dev/null; then
         text=$(timeout 3 sudo -n "$@")
@@ -378,7 +378,7 @@ read_files() {
     # shellcheck disable=SC2016 # the inner shell has all of it
     as_owner 2 / sh -c 'for file in "$0/server.log" "$0/kafkaServer.out"; do
             [ -f "$file" ] && [ $(($(date +%s) - $(stat -c %Y "$file"))) -le "$1" ] &&
-                tail -n 300 "$file"
+                tail -n 500 "$file"
         done' "$@"
 } 2> /dev/null
 

@@ -726,7 +726,7 @@ def test_recovery_progress_comes_from_the_containers_log_or_else_the_journal(
         "echo '[2020-01-01 00:00:02,000] INFO Completed load of Log(dir=/data/orders-3) with 2 "
         "segments in 9ms (4/50 completed in /data) (kafka.log.LogManager)'"
     )
-    expected_call = '[ "$*" = "logs --since 30s --tail 300 kafka" ] || exit 125'
+    expected_call = '[ "$*" = "logs --since 30s --tail 500 kafka" ] || exit 125'
     programs = {
         "podman": f"{expected_call}; {recovery if logs_to_console else 'echo Launching'}",
         "journalctl": "" if logs_to_console else recovery,

@@ -190,6 +190,25 @@ def test_next_start_is_recognized_by_its_time_at_log_level_warn(error: str) -> N
     assert find_errors([*first_start, f"[2026-12-31 03:28:11,000] {error}"])[-1] == error
 
 
+def test_timeout_of_the_raft_client_does_not_push_out_the_cause() -> None:
+    """At level WARN, that timeout follows the fatal error by 5 s, as a new start would."""
+    log = (RECORDED_LOGS / "combined-3.9-no-quorum-warn.txt").read_text()
+
+    errors = " ".join(find_errors(log.splitlines()))
+
+    assert "while waiting for the controller" in errors
+    assert "graceful shutdown" not in errors.lower()
+
+
+def test_cause_is_found_500_lines_before_the_end_of_the_log(tmp_path: Path) -> None:
+    frames = "\tat kafka.Kafka.main(Kafka.scala)\n" * 499
+    (tmp_path / "server.log").write_text(f"ERROR no quorum\n{frames}")
+
+    output = query_log("/bin/sh", directory=tmp_path, since_s=11, owner=CURRENT_OWNER)
+
+    assert "log ERROR no quorum" in output
+
+
 def test_failing_agent_shows_its_cause_instead_of_a_native_frame() -> None:
     errors = find_errors((RECORDED_LOGS / "jolokia-agent-java-17.txt").read_text().splitlines())
 
