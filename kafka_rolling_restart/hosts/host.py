@@ -32,7 +32,7 @@ from kafka_rolling_restart.hosts.probing import Prober
 from kafka_rolling_restart.hosts.process import ProcessQuery
 from kafka_rolling_restart.hosts.profile import Profile
 from kafka_rolling_restart.hosts.start_check.check import StartCheck
-from kafka_rolling_restart.hosts.start_check.response import Configuration
+from kafka_rolling_restart.hosts.start_check.response import Configuration, describe_failed_start
 from kafka_rolling_restart.hosts.unit import (
     unit_name,
 )
@@ -275,4 +275,4 @@ class Host:
         return self._start_check.check_before_start()
 
     def configuration_problem(self) -> str:
-        return self._start_check.check_stopped().broken
+        return describe_failed_start(self._start_check.check_stopped())

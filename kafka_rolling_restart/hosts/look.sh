@@ -164,6 +164,22 @@ have_unit_files_changed() {
     [ -n "$(find "$@" -type l -cnewer "$loaded"; find -L "$@" -type f -cnewer "$loaded")" ]
 } 2> /dev/null
 
+# correct_need_for_reload NAME: print NeedDaemonReload again where the value from systemd is wrong
+correct_need_for_reload() {
+    # Since systemd 255, all units need a reload once any unit was enabled or disabled without one, as
+    # snapd does. Then so does init.scope, which has no file. The last line with a key applies.
+    if systemctl show -p NeedDaemonReload init.scope 2> /dev/null | grep -q '=yes$'; then
+        have_unit_files_changed "$1" || say NeedDaemonReload no
+    fi
+    # systemd does not notice that a unit got its first directory of drop-in files
+    known=$(systemctl show -p DropInPaths "$1.service" 2> /dev/null)
+    for file in "/etc/systemd/system/$1.service.d/"*.conf; do
+        # systemd follows a link to the directory
+        case $known in "" | *"/${file##*/}"*) continue ;; esac
+        [ ! -s "$file" ] || say NeedDaemonReload yes
+    done
+}
+
 # list_stopped_with UNIT, list_pulled_in UNIT: the units that its stop also stops, and that its start also starts
 list_stopped_with() {
     systemctl show -p RequiredBy -p BoundBy -p ConsistsOf "$1" | sed -En 's/^(RequiredBy|BoundBy|ConsistsOf)=//p'
@@ -445,18 +461,7 @@ process() {
 unit() {
     say_now
     say_unit "$1"
-    # Since systemd 255, all units need a reload once any unit was enabled or disabled without one, as
-    # snapd does. Then so does init.scope, which has no file. The last line with a key applies.
-    if systemctl show -p NeedDaemonReload init.scope 2> /dev/null | grep -q '=yes$'; then
-        have_unit_files_changed "$1" || say NeedDaemonReload no
-    fi
-    # systemd does not notice that a unit got its first directory of drop-in files
-    known=$(systemctl show -p DropInPaths "$1.service" 2> /dev/null)
-    for file in "/etc/systemd/system/$1.service.d/"*.conf; do
-        # systemd follows a link to the directory
-        case $known in "" | *"/${file##*/}"*) continue ;; esac
-        [ ! -s "$file" ] || say NeedDaemonReload yes
-    done
+    correct_need_for_reload "$1"
     if [ -e "/etc/init.d/$1" ]; then
         say script yes
     # without systemd, Debian's `service` runs nothing else

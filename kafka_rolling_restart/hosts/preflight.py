@@ -33,6 +33,7 @@ from kafka_rolling_restart.hosts.process import check_node
 from kafka_rolling_restart.hosts.profile import Profile
 from kafka_rolling_restart.hosts.start_check.check import StartCheck
 from kafka_rolling_restart.hosts.start_check.response import (
+    JVM_OPTIONS,
     LOG_DIRS,
     Configuration,
     describe_fault,
@@ -57,6 +58,7 @@ UNREAD_FILE = (
     "the host could not read the properties file of the running process. Check that its log "
     "directories have free space, and survive the restart"
 )
+HIDDEN_UNIT = "its start command is not the plain start of one unit"
 UNMEASURED_DIRS = (
     "the host could not query the file system of a log directory. Check that each one exists, has "
     "free space, and survives the restart"
@@ -129,6 +131,8 @@ class HostPreflight:
         warnings += profile.start_warnings
         unchecked += self._start_check.skipped_checks()
         unchecked += self._node.container.skipped_checks()
+        if configuration.settings is not None and self._hides_its_unit(units):
+            unchecked.append(Unchecked(JVM_OPTIONS, HIDDEN_UNIT))
 
         log_dir_warnings, skipped = self._check_log_dirs(visible_jvm, profile)
         warnings += log_dir_warnings
@@ -170,6 +174,14 @@ class HostPreflight:
             if name:
                 by_name[name] = dict(parse(self._queries.send(QUERY_TIMEOUT_S, "unit", name)))
         return _Units(by_name, stop_name, start_name)
+
+    def _hides_its_unit(self, units: _Units) -> bool:
+        """Return whether systemd runs the node, but the start command shows no unit to check."""
+        if self._node.process_query.unit or self._node.container.exists:
+            return False
+        if stop_unit := parse_unit(units.stop_properties):
+            return not stop_unit.is_script
+        return "systemctl" in self._node.start_command
 
     def _find_process(self, metrics_jvm: Jvm | None, units: _Units) -> tuple[HostProcess, bool]:
         """Return the process that the commands target, and whether the host shows the node's."""

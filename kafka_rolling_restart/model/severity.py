@@ -13,6 +13,7 @@ class Fault(Enum):
 
     CONFIGURATION = auto()  # a setting, a store, a certificate, or a missing properties file
     LAUNCH = auto()  # only Java, what the unit needs and launches, or the access to that file
+    STALE_LAUNCH = auto()  # the launch as systemd has loaded it, but the unit has changed on disk
     STALE_UNIT = auto()  # the unit has changed on disk, and systemd has not reloaded it
     DELETED_CONTAINER = auto()  # the stop deletes the container that the start needs
     DEPENDENT_NODE = auto()  # the stop also stops the unit of another node
@@ -53,7 +54,8 @@ def severity_of(fault: Fault, moment: Moment, repairs: Repairs) -> Severity:
 
 
 def _may_be_repaired_before_stop(fault: Fault, repairs: Repairs) -> bool:
-    return repairs.task or (repairs.before_stop and fault is Fault.LAUNCH)
+    is_about_launch = fault in (Fault.LAUNCH, Fault.STALE_LAUNCH)
+    return repairs.task or (repairs.before_stop and is_about_launch)
 
 
 def _may_be_repaired_after_stop(fault: Fault, repairs: Repairs) -> bool:
@@ -62,5 +64,7 @@ def _may_be_repaired_after_stop(fault: Fault, repairs: Repairs) -> bool:
         return repairs.task or repairs.reboot
     if fault is Fault.DEPENDENT_NODE:
         return repairs.task or repairs.start
+    if fault is Fault.STALE_LAUNCH and repairs.reboot:  # the boot loads the unit again
+        return True
     # A start may apply what a task has deployed. Without a task, it is unlikely to be the fix.
     return repairs.post_stop_task or (repairs.task and repairs.start)

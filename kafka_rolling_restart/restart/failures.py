@@ -32,11 +32,11 @@ class Failures:
         # A permanent error that the log showed at the end of two runs: no start helps until it is
         # fixed. Empty while that is not certain.
         self.cause = ""
-        self.rejection = ""  # a permanent error from Kafka's own check of the configuration
+        self.rejection = ""  # a sentence with a permanent error that the check on the host found
         self._has_checked_configuration = False
 
     def check_configuration(self) -> None:
-        """Run Kafka's own check of the configuration, once: a start has failed."""
+        """Check the configuration and what the unit needs, once: a start has failed."""
         if not self._has_checked_configuration:
             self._has_checked_configuration = True
             self.rejection = self._host.configuration_problem()

@@ -81,10 +81,8 @@ def no_effect(context: FailureContext, stop: Command) -> EndedEarly | BrokerDown
 
 def cannot_start(context: FailureContext, cause: str, rejection: str) -> BrokerDown:
     """Return the error for a node that no start command can help. Either its log shows the same
-    ``cause`` each time, or Kafka's check of its configuration fails with ``rejection``."""
-    reason = f"Kafka rejects its configuration: {rejection}"
-    if not rejection:
-        reason = f"Every attempt logs the same error: {cause.rstrip('.')}"
+    ``cause`` each time, or the check on its host has found a fault, which ``rejection`` states."""
+    reason = rejection or f"Every attempt logs the same error: {cause.rstrip('.')}"
     text = (
         f"{context.broker} is DOWN {context.since}, and cannot start. {reason}. Fix this on its "
         "host, then run the command below"

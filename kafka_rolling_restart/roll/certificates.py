@@ -124,7 +124,7 @@ def _warn_if_unchecked(roll: Roll, node: Broker, reason: str, when: str) -> None
             f"the certificates of {node} were not checked {when}: {reason}. The run continues, so "
             "verify that clients can connect to the restarted node"
         )
-        roll.warn_once(text, code="configuration-unchecked")
+        roll.warn_once(text, code="configuration-unchecked", is_urgent=True)
 
 
 def _as_in_effect(node: Broker, tls: NodeTls, running: RunningSettings | Unreadable) -> NodeTls:

@@ -300,8 +300,8 @@ def report_notes(
     if untried:
         text = (
             f"NOTE: could not verify the start command on {counted(len(untried), 'host')}, "
-            "because it does not use a systemd unit or init script. If it fails, the first node "
-            "stays DOWN"
+            "because only the plain start of one systemd unit or init script is checked. If the "
+            "command fails, the first node stays DOWN"
         )
         if not roll.pace.canary:
             text += ". To try it on one node first, add --canary 1"

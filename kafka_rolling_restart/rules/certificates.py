@@ -88,7 +88,7 @@ def judge_node(
             warnings.append(replace(problem, text=text))
         elif severity is not Severity.REFUSAL:
             text += ". Make sure that a task or --while-stopped fixes this before the start"
-            warnings.append(replace(problem, text=text))
+            warnings.append(replace(problem, text=text, is_urgent=True))
             left_to_tasks.append(warnings[-1])
         else:
             text += ". Fix this first, or skip this check with --no-configuration-check"
@@ -220,7 +220,8 @@ def _judge_listener(
         failure = f"every handshake would fail: {listener.handshake_failure}"
     if failure:
         text = f"{failure}. {listener.excuse}" if listener.excuse else failure
-        yield Problem(text, code="configuration-broken"), not listener.excuse
+        problem = Problem(text, code="configuration-broken", is_urgent=bool(listener.rejection))
+        yield problem, not listener.excuse
     if chain and listener.key_store is not None:
         yield from _judge_certificate(listener, listener.key_store, peers, now)
 

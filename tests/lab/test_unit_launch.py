@@ -137,6 +137,7 @@ def test_verdict_on_the_launch(host, launch):
     assert bool(result.broken) is (result.fault is Fault.LAUNCH) is (launch.verdict == REFUSED)
     assert [warning.is_urgent for warning in warnings] == [True] * (launch.verdict == WARNED)
     assert launch.reason in result.broken + "".join(warning.text for warning in warnings)
+    assert [launch.note in note for note in result.launch_skipped] == [True] * bool(launch.note)
 
 
 def test_launch_is_checked_again_while_kafkas_verdict_is_kept(host):
@@ -163,7 +164,9 @@ def test_login_that_is_not_the_nodes_user_does_not_run_the_units_java(host):
     host.install(Launch("typo", REFUSED, unit_launches.TYPO))
 
     assert host.check(**AS_NODE_USER).broken
-    assert not host.check(**{**AS_NODE_USER, "user": NODE_USER + 1}).broken
+    restricted = host.check(**{**AS_NODE_USER, "user": NODE_USER + 1})
+    assert not restricted.broken
+    assert restricted.is_launch_denied
 
 
 @pytest.mark.parametrize(

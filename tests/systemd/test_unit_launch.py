@@ -2,11 +2,13 @@
 
 import re
 import shutil
+import time
 
 import pytest
 
 from tests.lab.command import ExitCode
 from tests.lab.jars import EXPORTER, fetch_jars
+from tests.support.clusters.systemd_runs import launch as launch_roll
 from tests.support.clusters.systemd_runs import temporarily_edited
 from tests.support.readers.manual import recipe_block
 from tests.support.samples import unit_launches
@@ -75,7 +77,11 @@ class Host:
         text = "\n".join(lines)
         kafka = text.replace("{start}", f"{START} {self.node.properties}")
         probe = text.replace("{start}", f"{START} --version")
-        self.write(f"{UNITS}/kafka.service.d/launch.conf", f"[Service]\n{kafka}\n", 0o644)
+        self.write(
+            f"{UNITS}/kafka.service.d/launch.conf",
+            f"[Service]\nTimeoutStopSec=330\n{kafka}\n",
+            0o644,
+        )
         header = f"[Service]\nType=oneshot\nUser={SERVICE_USER}"
         self.write(f"{UNITS}/probe.service", f"{header}\n{probe}\n", 0o644)
         self.run("systemctl daemon-reload")
@@ -119,6 +125,10 @@ def test_each_verdict_matches_a_real_launch(host):
         assert result.exit_code == (ExitCode.REFUSED if launch.verdict == REFUSED else 0)
         assert bool(result.output) is (launch.verdict not in (SOUND, UNKNOWN))
         assert launch.reason in result.output
+        if launch.verdict in (SOUND, UNKNOWN):
+            plan = host.roll("--dry-run").output
+            assert ("partly checked" in plan) is bool(launch.note)
+            assert launch.note in plan
         if launch.verdict != WARNED:
             assert host.does_java_launch() is (launch.verdict == SOUND)
     assert host.node.invocation == invocation
@@ -184,3 +194,89 @@ def test_broker_starts_after_the_advice_about_its_new_user(host):
 
     assert (result.exit_code, user) == (0, "broker")
     assert "`chown" not in result.output
+
+
+def needs(verdict, *lines, reason="", **options):
+    return Launch(" ".join(lines), verdict, reason=reason, unit=lines, **options)
+
+
+NO_FILE = "EnvironmentFile={dir}/new.env"
+NO_DIRECTORY = "WorkingDirectory={dir}/work"
+NEEDS = [
+    needs(REFUSED, NO_FILE, reason="new.env, which does not exist"),
+    needs(REFUSED, NO_FILE, reason="new.env", command="/usr/bin/env A=b {start}"),
+    needs(REFUSED, NO_FILE, "PrivateTmp=yes", "[Unit]", "Wants=gone.service", reason="new.env"),
+    needs(SOUND, "EnvironmentFile=-{dir}/new.env"),
+    needs(SOUND, "EnvironmentFile={dir}/*.env"),
+    needs(REFUSED, NO_DIRECTORY, "ExecStartPre=+/bin/mkdir {dir}/work", reason="working directory"),
+    needs(REFUSED, NO_DIRECTORY, "LogsDirectory=probe", reason="working directory"),
+    needs(SOUND, "WorkingDirectory=-{dir}/work"),
+    needs(SOUND, "WorkingDirectory=/var/lib/probe", "StateDirectory=probe"),
+    needs(SOUND, "WorkingDirectory=/run/probe", "RuntimeDirectory=probe"),
+    needs(REFUSED, "[Unit]", "Requires=gone.service", reason="gone.service, which does not exist"),
+    needs(REFUSED, "[Unit]", "BindsTo=zookeeper.service", reason="which is masked"),
+    needs(SOUND, "[Unit]", "Wants=zookeeper.service gone.service", "Requires=dbus.service"),
+    needs(
+        WARNED,
+        NO_FILE,
+        "[Unit]",
+        "Requires=render.service",
+        "After=render.service",
+        reason="such as render.service",
+    ),
+]
+
+
+def test_each_verdict_on_what_the_unit_needs_matches_systemd(host):
+    render = "[Service]\nType=oneshot\nExecStart=/usr/bin/touch {dir}/new.env\n"
+    host.write(f"{UNITS}/render.service", render, 0o644)
+    host.run("systemctl mask zookeeper")
+    for launch in NEEDS:
+        print(f"--- {launch.name}")
+        host.install(launch)
+        result = host.roll("--dry-run", "--quiet")
+
+        assert result.exit_code == (ExitCode.REFUSED if launch.verdict == REFUSED else 0)
+        assert bool(result.output) is (launch.verdict != SOUND)
+        assert launch.reason in result.output
+        assert host.does_java_launch() is (launch.verdict != REFUSED)
+
+
+def test_environment_file_that_a_new_release_lacks_is_named_after_the_failed_start(host):
+    release = host.switch_to("new")
+    host.run(f"install -d -o {SERVICE_USER} {release}/logs && ln -sfn old {LINK}")
+    host.install(needs(SOUND, f"EnvironmentFile={LINK}/config/kafka.env"))
+    host.write(FIX, f"#!/bin/sh\ntouch {LINK}/config/kafka.env\n")
+    repaired = host.roll("--before-stop", FIX, "--quiet")
+    assert repaired.exit_code == 0
+    assert "kafka.env, which does not exist" in repaired.output
+
+    host.write(FIX, f"#!/bin/sh\nln -sfn new {LINK}\n")
+    result = host.roll("--while-stopped", FIX)
+
+    assert (result.exit_code, result.code) == (ExitCode.BROKER_DOWN, "broker-cannot-start")
+    assert f"cannot start. Its unit needs the environment file {LINK}" in result.last_message
+    host.run(f"cp -p {DIRECTORY}/old/config/kafka.env {release}/config && systemctl start kafka")
+    host.fleet.wait_healthy()
+
+
+def test_reboot_loads_a_unit_that_was_corrected_on_disk(host):
+    drop_in = f"{UNITS}/kafka.service.d/launch.conf"
+    arguments = ("--broker-ids", "2", "--reboot")
+    full_sudo = f"{OPERATOR} ALL=(ALL) NOPASSWD: ALL\n"
+    with temporarily_edited(host.system.root / "etc/sudoers.d/ops", lambda _text: full_sudo):
+        host.run(f"echo Environment=KAFKA_HEAP_OPTS=-Xmx400mb >> {drop_in}")
+        assert "has changed on disk" in host.fleet.roll(*arguments, "--dry-run").output
+        host.run("systemctl daemon-reload")
+        assert host.fleet.roll(*arguments).exit_code == ExitCode.REFUSED
+
+        host.run(f"sed -i s/400mb/400m/ {drop_in}")
+        run = launch_roll(host.fleet, *arguments, "--quiet")
+        while run.is_running():
+            host.system.boot_again()
+            time.sleep(0.2)
+    result = run.finish(timeout=1)
+
+    print(result.output)
+    assert result.exit_code == 0
+    assert "its unit has changed on disk" in result.output

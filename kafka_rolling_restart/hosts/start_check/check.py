@@ -10,7 +10,9 @@ from kafka_rolling_restart.hosts.facts import QUERY_TIMEOUT_S, parse
 from kafka_rolling_restart.hosts.node import HostedNode
 from kafka_rolling_restart.hosts.start_check.listeners import needs_served, with_served
 from kafka_rolling_restart.hosts.start_check.response import (
+    JVM_OPTIONS,
     SETTINGS,
+    STALE_UNIT,
     Configuration,
     describe_fault,
     find_warnings,
@@ -82,8 +84,7 @@ class StartCheck:
         planned = self._node.profile.start_warnings
         warnings = [warning for warning in find_warnings(self.result) if warning not in planned]
         if self.result.broken:
-            warning = describe_fault(self.result, Severity.WARNING)
-            warnings.append(replace(warning, is_urgent=True))
+            warnings.append(describe_fault(self.result, Severity.WARNING))
         return warnings
 
     def check_stopped(self) -> Configuration:
@@ -126,9 +127,16 @@ class StartCheck:
                 "the check, name that file in the ExecStart of a systemd unit, without variables"
             )
             yield Unchecked(SETTINGS, reason)
-        for subject in self.result.denied:
+        denied = self.result.denied
+        if self.result.is_launch_denied:
+            denied += (JVM_OPTIONS,)
+        for subject in denied:
             reason = self._queries.obstacle or OTHER_GROUPS
             yield Unchecked(subject, reason, is_failure=self._queries.has_sudo_failed)
+        for reason in self.result.launch_skipped:
+            yield Unchecked(JVM_OPTIONS, reason)
+        if self.result.is_unit_stale and self._node.reboots:  # otherwise: unit-not-reloaded
+            yield Unchecked("the next start", STALE_UNIT)
 
     def _send_check(self, jvm: Jvm | None, program: str) -> str:
         mark, files = self.result.mark, self.result.files

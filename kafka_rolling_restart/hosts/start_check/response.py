@@ -16,6 +16,7 @@ from kafka_rolling_restart.hosts.start_check.access import (
     describe_denials,
     describe_forbidden_file,
 )
+from kafka_rolling_restart.hosts.start_check.launch import describe_doubts, describe_skipped
 from kafka_rolling_restart.hosts.start_check.listeners import Pairs, parse_listeners
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 from kafka_rolling_restart.model.severity import Fault, Severity
@@ -50,9 +51,14 @@ OUTCOMES = {
         "Unless a task, --while-stopped or its start fixes this, the node will stay DOWN"
     ),
 }
+STALE_UNIT = (
+    "its unit has changed on disk, and only the copy that systemd has loaded was checked. To check "
+    "the new one, run `systemctl daemon-reload` on the host"
+)
 # the subjects of `Unchecked`
 SETTINGS = "the configuration"
 LOG_DIRS = "the log directories"
+JVM_OPTIONS = "the JVM options"
 
 
 @dataclass(frozen=True)
@@ -63,8 +69,16 @@ class Configuration:
     """The reason why it could not, as Kafka or Java reports it."""
     fault: Fault = Fault.CONFIGURATION
     """The kind of that reason."""
+    is_rejected_by_kafka: bool = False
+    """Whether that reason comes from Kafka's own classes."""
     launch_doubts: tuple[str, ...] = ()
-    """Reasons why Java would not start, unless the unit or an edited start script corrects them."""
+    """A warning for each reason why Java would not start, unless the start corrects it."""
+    launch_skipped: tuple[str, ...] = ()
+    """The reasons why the JVM options of a unit were not checked."""
+    is_launch_denied: bool = False
+    """Whether they were not checked because the login cannot act as the node's user."""
+    is_unit_stale: bool = False
+    """Whether the unit has changed on disk since systemd loaded it."""
     doubts: tuple[str, ...] = ()
     """Failures that depend on the environment, which may differ at the next start."""
     stray_dirs: tuple[str, ...] = ()
@@ -103,21 +117,27 @@ def judge_configuration(output: str, before: Configuration, started_ms: int = 0)
         verdict = replace(before, tls=replace(before.tls, now=now))
     else:
         verdict = _judge_new_check(response, now, started_ms)
-    verdict = replace(verdict, has_prelude="prelude" in values)
+    verdict = replace(
+        verdict,
+        has_prelude="prelude" in values,
+        launch_skipped=describe_skipped(response),
+        is_launch_denied=values.get("launch_skipped") == "login",
+        is_unit_stale=values.get("NeedDaemonReload") == "yes",
+    )
     configuration = _with_launch(replace(verdict, denials=describe_denials(response)), response)
     # The fingerprint covers neither those paths nor the launch, so such a result must not be kept.
     return configuration if configuration == verdict else replace(configuration, mark="")
 
 
 def _with_launch(configuration: Configuration, response: Pairs) -> Configuration:
-    """Add the findings of `unit_launch.sh`."""
-    pairs = java_lines(response)
-    configuration = replace(configuration, launch_doubts=_values(pairs, "launch_doubt"))
-    if reasons := _values(pairs, "launch_broken"):
+    """Add the findings of `unit_needs.sh` and `unit_launch.sh`."""
+    configuration = replace(configuration, launch_doubts=describe_doubts(response))
+    if reasons := _values(response, "unit_broken") + _values(response, "check_launch_broken"):
+        fault = Fault.STALE_LAUNCH if configuration.is_unit_stale else Fault.LAUNCH
         return replace(
             configuration,
             broken="; ".join(filter(None, (configuration.broken, *reasons))),
-            fault=configuration.fault if configuration.broken else Fault.LAUNCH,
+            fault=configuration.fault if configuration.broken else fault,
         )
     # If Kafka's check did not run either, its reason explains both.
     if "launch_unfinished" in dict(response) and configuration.settings is not None:
@@ -157,6 +177,7 @@ def _judge_new_check(response: Pairs, now: float, started_ms: int) -> Configurat
     has_failed = broken or doubts or any(listener.rejection for listener in listeners)
     configuration = Configuration(
         broken=broken,
+        is_rejected_by_kafka=bool(broken),
         doubts=doubts,
         stray_dirs=_values(pairs, "stray_dir"),
         unchecked=unchecked,
@@ -270,12 +291,25 @@ def _parse_definitions(compressed: str) -> Mapping[str, Definition]:
 def describe_fault(configuration: Configuration, severity: Severity) -> Problem:
     """Return the refusal or the warning for a configuration that is broken."""
     text = f"it would fail to start with its current configuration: {configuration.broken}"
-    return Problem(f"{text}. {OUTCOMES[severity]}", code="configuration-broken")
+    outcome = OUTCOMES[severity]
+    if configuration.is_unit_stale and not configuration.is_rejected_by_kafka:
+        text = f"it may fail to start: {configuration.broken}. However, {STALE_UNIT}"
+        if severity is Severity.WARNING:
+            outcome = "If the fault is still there at its start, the node will stay DOWN"
+    return Problem(f"{text}. {outcome}", code="configuration-broken", is_urgent=True)
+
+
+def describe_failed_start(configuration: Configuration) -> str:
+    """Return a sentence that says why a stopped node cannot start, or "" if none was found."""
+    reason = configuration.broken
+    if configuration.is_rejected_by_kafka:
+        return f"Kafka rejects its configuration: {reason}"
+    return reason[:1].upper() + reason[1:]
 
 
 def find_warnings(configuration: Configuration) -> tuple[Problem, ...]:
     """Return what may make the start fail, but is no reason to refuse the restart."""
-    urgent = [*configuration.denials, *map(_may_be_corrected, configuration.launch_doubts)]
+    urgent = [*configuration.denials, *configuration.launch_doubts]
     if configuration.stray_dirs:
         urgent.append(_describe_stray_dirs(configuration))
     texts = [*map(_depends_on_environment, configuration.doubts), *urgent]
@@ -289,13 +323,6 @@ def _describe_stray_dirs(configuration: Configuration) -> str:
         "it would fail to start, because Kafka rejects any directory in log.dirs that is not named "
         f"like a partition: {', '.join(configuration.stray_dirs)}. Move each one out of the log "
         "directory before this broker is restarted, or the broker will stay DOWN"
-    )
-
-
-def _may_be_corrected(doubt: str) -> str:
-    return (
-        f"it may fail to start: {doubt}. Fix this before its turn, unless its edited start script "
-        "or an earlier command of its unit corrects it"
     )
 
 

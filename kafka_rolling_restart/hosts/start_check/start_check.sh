@@ -1,6 +1,6 @@
 #!/bin/sh
 # Runs the classes in java/, which ask Kafka whether a node would start. `facts.py` sends this script after
-# `look.sh`, `next_start.sh` and `unit_launch.sh`, whose functions and variables it uses, and sets JAR to the
+# `look.sh` and the other scripts of this directory, whose functions and variables it uses, and sets JAR to the
 # compiled classes in Base64.
 #
 # The owner of the node's process chooses the program and its classes. A login that cannot become that
@@ -348,6 +348,7 @@ configuration() {
     find_launch "$1"
     find_next_start "$3" "$4"
     formats_at_start "$3" "$4" || flags="$flags needs_format"
+    check_needs "$4"
     check_launch "$4"
     find_next_file "$4" "$(absolute "$process" "$file")" || return
     ! may_repair_files "$4" || say prelude yes
@@ -385,6 +386,7 @@ stopped_configuration() {
     flags="$flags stopped"
     [ "$7" = "$(cat /proc/sys/kernel/random/boot_id)" ] || has_rebooted=yes
     [ -n "$has_rebooted" ] || formats_at_start "$1" "$2" || flags="$flags needs_format"
+    check_needs "$2"
     find_next_file "$2" "$file" || return
     shift 7
     check "$@"

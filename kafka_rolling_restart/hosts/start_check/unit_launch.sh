@@ -3,8 +3,8 @@
 # agents. `facts.py` sends this script with `next_start.sh` and `start_check.sh`, whose functions and
 # variables it uses.
 #
-# A false refusal is worse than a miss, so whatever is not certain is not reported. The unit's variables may
-# hold secrets: only LaunchCheck.java gets them, on its input.
+# A false refusal is worse than a miss, so the check is skipped, with a note, where it cannot be certain. The
+# unit's variables may hold secrets: only LaunchCheck.java gets them, on its input.
 # shellcheck disable=SC2154,SC2034,SC2030,SC2031 # the variables of the other scripts, changed in a subshell
 
 # check_launch UNIT: this takes only a small JVM, so its result is not kept between two checks. It adds
@@ -17,10 +17,16 @@ check_launch() (
         say_user
         say next_user "$next_user"
     fi
-    [ -n "$unit_script" ] && [ -n "$is_owner" ] && ! has_own_mounts "$1" || return 0
+    case $start_line in "" | /etc/init.d/* | /etc/rc.d/*) return 0 ;; esac # it has no native unit
+    say NeedDaemonReload "$(unit_property "$1" NeedDaemonReload)"
+    correct_need_for_reload "$1"
+    [ -n "$unit_script" ] || skip_launch wrapper
+    ! has_own_mounts "$1" || skip_launch mounts
+    [ -n "$is_owner" ] || skip_launch login
     keeps_user "$1" || flags=owner # what is closed to the running process may be open to the next one
     say_if_script_unusable
-    runs_script_directly && read_environment "$1" || return 0
+    runs_script_directly || skip_launch wrapper
+    read_environment "$1"
     read_scripts
     if [ -n "$unit_prelude" ] || runs_commands_first || changes_permissions "$1" || ! are_scripts_unedited; then
         flags="$flags may_be_corrected"
@@ -28,6 +34,12 @@ check_launch() (
     ! scripts_set_log_dir || flags="$flags script_sets_log_dir"
     run_launch_check
 )
+
+# skip_launch REASON: leave `check_launch`. `launch.py` turns the reason into a note.
+skip_launch() {
+    say launch_skipped "$1"
+    exit 0
+}
 
 # changes_user UNIT: will the next process belong to another user, or to one that does not exist? Sets
 # `next_user`. Root can use all files, and a unit that runs as root may switch to any user.
@@ -76,22 +88,24 @@ say_if_script_unusable() {
     fi
 }
 
-# read_environment UNIT: set `text` to the input of UnitEnvironment.java. Fail if Kafka's script may get
-# other variables than those.
+# read_environment UNIT: set `text` to the input of UnitEnvironment.java. Skip the check if Kafka's script may
+# get other variables than those.
 read_environment() {
-    ! systemctl show -p UnsetEnvironment -p PAMName "$1.service" | grep -Eq '^(UnsetEnvironment|PAMName)=.' || return 1
+    ! systemctl show -p UnsetEnvironment -p PAMName "$1.service" | grep -Eq '^(UnsetEnvironment|PAMName)=.' ||
+        skip_launch changed_variables
     file_lines=$(systemctl show -p EnvironmentFiles "$1.service")
-    ! say "$file_lines" | grep -q ' .* ' || return 1 # a path has a space
+    ! say "$file_lines" | grep -q ' .* ' || skip_launch unusual_file # a path has a space
     # A file may be missing, but one that cannot be read could override any variable.
     # shellcheck disable=SC2016,SC2046 # expanded by the inner shell; the paths
     contents=$(as_owner 2 / sh -c 'for path; do
             stat -L -- "$path" 2>&1 | grep -q "^stat: .*No such file" && continue
-            head -c 262144 -- "$path" && echo || exit
-        done' sh $(say "$file_lines" | list_environment_files)) || return 1
+            head -c "$0" -- "$path" && echo || exit
+        done' "$MAX_READ" $(say "$file_lines" | list_environment_files)) || skip_launch unreadable_file
+    [ "${#contents}" -le "$MAX_WHOLE" ] || skip_launch unusual_file
     # `systemctl show` prints a value with a space differently in each version, and not at all in 239.
     object=$(ask_systemd call /org/freedesktop/systemd1 Manager GetUnit s "$1.service" | cut -d '"' -f 2)
     defaults=$(ask_systemd get-property /org/freedesktop/systemd1 Manager Environment) &&
-        variables=$(ask_systemd get-property "$object" Service Environment) || return 1
+        variables=$(ask_systemd get-property "$object" Service Environment) || skip_launch busctl
     text=$(printf '%s\n' "$defaults $variables" "$contents")
 }
 
@@ -110,12 +124,14 @@ read_scripts() {
 }
 
 # are_scripts_unedited: do those scripts certainly pass the unit's variables to Java as they are? The
-# originals set these variables only inside an `if`, never choose a Java, and read no other file.
+# originals set these variables only inside an `if`, export only those for the heap and for Log4j, never
+# choose a Java, and read no other file.
 # shellcheck disable=SC2016 # the patterns have dollar signs
 are_scripts_unedited() {
     say "$scripts" | grep -Eq 'exec "?[$]JAVA"? .*[$]KAFKA_OPTS' || return 1
     unconditional=$(say "$scripts" | sed '/^if /,/^fi/{/^[[:space:]]/d;}; /^KAFKA_LOG4J_.*[$]KAFKA_LOG4J_OPTS/d')
     ! say "$unconditional" | grep -Eq '^[[:space:]]*(export +)?KAFKA_[A-Z4_]*OPTS[+]?=' &&
+        ! say "$scripts" | grep -Eq 'export +KAFKA_(JVM_PERFORMANCE_|GC_LOG_|JMX_)?OPTS=' &&
         ! say "$scripts" | grep -Eq '(^|[[:space:];])(JAVA_HOME=|PATH=|JAVA="?/|unset )|-XX:[+](Unlock|Ignore)' &&
         ! say "$scripts" | grep -Eq '(^|&&|;|then )[[:space:]]*([.]|source) '
 }
@@ -129,7 +145,7 @@ scripts_set_log_dir() {
 # run_launch_check: run our class with the node's Java. It starts the next Java itself.
 run_launch_check() {
     java=$(say "$javas" | head -n 1)
-    is_runnable "$java" || return 0
+    is_runnable "$java" || skip_launch java
     JAVA_LIMIT_S=15
     said=$(run_java "$java" "" LaunchCheck "$process" "$flags" / "$unit_script")
     say "$said"

@@ -71,6 +71,8 @@ class Launch:
     command: str = "{start}"
     edit: str = ""
     """A line that was added at the top of kafka-server-start.sh."""
+    note: str = ""
+    """A part of the reason why the plan says "partly checked"."""
 
 
 def heap(options):
@@ -86,6 +88,7 @@ TYPO_REASON = "Invalid maximum heap size: -Xmx400mb"
 NEXT_HOME = {"JAVA_HOME": "{dir}/jdk"}
 LOCKED = "-XX:G1NewSizePercent=20"
 EXPORTER = "-javaagent:{dir}/agent.jar=127.0.0.1:19404:"
+INNER_COMMENT = f'KAFKA_OPTS="-Da=b \\\n# -Dpw={SECRET} \\\n  -Dc=d"\n'
 
 LAUNCHES = [
     Launch("no variables", SOUND),
@@ -124,8 +127,11 @@ LAUNCHES = [
         "unlocked by Java's own variable",
         SOUND,
         opts(LOCKED) | {"JAVA_TOOL_OPTIONS": "-XX:+UnlockExperimentalVMOptions"},
+        note="also reads options",
     ),
-    Launch("unlocked in a file", SOUND, opts(f"@{{dir}}/unlock.options {LOCKED}")),
+    Launch(
+        "unlocked in a file", SOUND, opts(f"@{{dir}}/unlock.options {LOCKED}"), note="from a file"
+    ),
     # Agents
     Launch("exporter", SOUND, opts(EXPORTER + "{dir}/rules.yml")),
     Launch("missing agent", REFUSED, opts("-javaagent:{dir}/new.jar=a=b"), "new.jar, which is"),
@@ -143,6 +149,7 @@ LAUNCHES = [
         SOUND,
         opts(EXPORTER + "{dir}/private.yml"),
         unit=("BindReadOnlyPaths={dir}/rules.yml:{dir}/private.yml",),
+        note="bind mounts",
     ),
     # Words that are not options
     Launch(
@@ -164,16 +171,59 @@ LAUNCHES = [
     Launch("overridden typo", SOUND, TYPO, file="KAFKA_HEAP_OPTS = -Xmx400m"),
     Launch("ignored lines", SOUND, file="export KAFKA_HEAP_OPTS=-Xmx4mb\n#KAFKA_OPTS=-Xmx4mb\n"),
     Launch("missing file", REFUSED, TYPO, TYPO_REASON, unit=("EnvironmentFile=-{dir}/no.env",)),
-    Launch("private file", UNKNOWN, TYPO, unit=("EnvironmentFile={dir}/private.env",)),
+    Launch(
+        "private file",
+        UNKNOWN,
+        TYPO,
+        unit=("EnvironmentFile={dir}/private.env",),
+        note="cannot read an environment file",
+    ),
     # The value may be replaced
     Launch("edited script", WARNED, TYPO, TYPO_REASON, edit="export KAFKA_HEAP_OPTS=-Xmx400m"),
     Launch("indented edit", WARNED, TYPO, TYPO_REASON, edit="    export KAFKA_HEAP_OPTS=-Xmx400m"),
+    Launch(
+        "edit inside an if",
+        WARNED,
+        opts("-Xmx400mb"),
+        "edited start script",
+        edit='if [ -z "$KAFKA_HEAP_OPTS" ]; then\n    export KAFKA_OPTS=-Da=b\nfi',
+    ),
     Launch("script reads a file", WARNED, TYPO, TYPO_REASON, edit="[ -f /a ] && . /a"),
     Launch("edited script with a sound unit", SOUND, heap("-Xmx1g"), edit="export KAFKA_OPTS=-Da"),
     Launch("ExecStartPre", WARNED, TYPO, TYPO_REASON, file="", unit=("ExecStartPre=/bin/date",)),
     Launch("shell command", WARNED, TYPO, TYPO_REASON, command="/bin/sh -c 'export A=b; {start}'"),
     # Not certain
-    Launch("wrapper", UNKNOWN, TYPO, command="/usr/bin/env A=b {start}"),
-    Launch("inner quotes", UNKNOWN, TYPO, file='KAFKA_OPTS=-Da="b"\n'),
-    Launch("removed variable", SOUND, TYPO, unit=("UnsetEnvironment=KAFKA_HEAP_OPTS",)),
+    Launch("wrapper", UNKNOWN, TYPO, command="/usr/bin/env A=b {start}", note="directly"),
+    Launch("inner quotes", UNKNOWN, TYPO, file='KAFKA_OPTS=-Da="b"\n', note="KAFKA_OPTS in"),
+    Launch(
+        "comment after quotes",
+        UNKNOWN,
+        file=f'KAFKA_OPTS="-Da={SECRET}" # new\n',
+        note="KAFKA_OPTS in",
+    ),
+    Launch("comment in a continued value", UNKNOWN, file=INNER_COMMENT, note="KAFKA_OPTS in"),
+    Launch(
+        "comment in a quoted value",
+        UNKNOWN,
+        file=INNER_COMMENT.replace("\\", ""),
+        note="KAFKA_OPTS in",
+    ),
+    Launch(
+        "typo beside such a comment",
+        REFUSED,
+        TYPO,
+        TYPO_REASON,
+        file=INNER_COMMENT,
+        note="KAFKA_OPTS in",
+    ),
+    Launch(
+        "comments between values", SOUND, file='# "a" \\\n# b\nKAFKA_OPTS="-Da \\\n -Db"\n# c\n'
+    ),
+    Launch(
+        "removed variable",
+        SOUND,
+        TYPO,
+        unit=("UnsetEnvironment=KAFKA_HEAP_OPTS",),
+        note="UnsetEnvironment=",
+    ),
 ]

@@ -99,6 +99,7 @@ def test_node_whose_certificates_cannot_be_read_gets_a_warning(tmp_path, has_tas
     tls_before = node_tls_with(chain, time.time())
     tls_after = tls_before if is_readable else NodeTls(unchecked="timed out")
     world = TlsWorld(tls_before, tls_after, has_tasks)
+    world.report._quiet = True
 
     assert world.run().exit_code == 0
 

@@ -1,11 +1,12 @@
 """Whether a finding about the next start refuses the plan, prevents the stop, or is a warning.
 
-Each case runs a command line against a host whose fault is never repaired.
+`roll` runs a command line against a host whose fault is never repaired.
 """
 
 import pytest
 
 from kafka_rolling_restart.errors import ExitStatus, Refused
+from kafka_rolling_restart.model.severity import Fault, Moment, Repairs, Severity, severity_of
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, Schedule, TaskBehaviour
 from tests.support.effort import effort
@@ -25,6 +26,7 @@ CONFIGURATION_FAULTS = {
 }
 LAUNCH_FAULTS = {
     "JVM option": JVM_OPTION,
+    "environment file": "unit_broken its unit needs the environment file /a, which does not exist",
     "old Java": "check_java_too_old (class file version 61.0), only versions up to 55.0",
     "unreadable file": "properties /etc/kafka/new.properties\nuser kafka\nforbidden yes",
 }
@@ -69,13 +71,14 @@ def task_modules(task_directory):
 
 
 def roll(response, options):
-    """Restart broker 1, and return the result and the warnings about its next start."""
+    """Restart broker 1, and return the result and the warnings that --quiet prints."""
     arguments = options.split()
     if PRELUDE in arguments:
         arguments.remove(PRELUDE)
         response += "\nprelude yes"
     world = CliWorld(Schedule(brokers=(BrokerBehaviour(),) * 3, pre_stop=TaskBehaviour()))
     world.machines[0]._configuration = lambda *_query: ["check_begun", response, "check_finished"]
+    world.is_quiet = True
     limits = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
     start = "--start-command=service kafka1 start"
     try:
@@ -99,3 +102,38 @@ def test_result_depends_on_what_may_repair_the_fault(fault, options):
     assert result == (for_launch if fault in LAUNCH_FAULTS else for_configuration)
     # A node that is stopped gets a warning in the plan, and another one before its stop.
     assert len(warnings) == {REFUSED: 0, NOT_STOPPED: 1, STOPPED: 2}[result]
+
+
+STALE_CASES = [
+    (JVM_OPTION, "--reboot", STOPPED),
+    (SETTING, "--reboot", REFUSED),
+    (JVM_OPTION, "", REFUSED),
+    (JVM_OPTION, "--before-stop=fix", NOT_STOPPED),
+    (JVM_OPTION, "--task=PreStopTask", NOT_STOPPED),
+]
+
+
+@pytest.mark.parametrize(
+    ("fault", "options", "expected"), effort(STALE_CASES[:2], full=STALE_CASES)
+)
+def test_reboot_may_repair_only_the_launch_of_a_stale_unit(fault, options, expected):
+    result, warnings = roll(f"{fault}\nNeedDaemonReload yes", options)
+
+    assert result == expected
+    assert all("its unit has changed on disk" in warning for warning in warnings)
+
+
+@pytest.mark.parametrize(
+    ("fault", "repairing_steps"),
+    [
+        (Fault.STALE_UNIT, {"task", "reboot"}),
+        (Fault.DELETED_CONTAINER, {"task", "reboot"}),
+        (Fault.DEPENDENT_NODE, {"task", "start"}),
+    ],
+)
+def test_fault_that_only_the_plan_checks_is_refused_unless_a_step_may_repair_it(
+    fault, repairing_steps
+):
+    for step in ("before_stop", "task", "start", "reboot"):
+        expected = Severity.WARNING if step in repairing_steps else Severity.REFUSAL
+        assert severity_of(fault, Moment.PLAN, Repairs(**{step: True})) is expected, step

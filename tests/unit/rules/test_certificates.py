@@ -596,3 +596,18 @@ def test_distrust_warning_names_only_the_peers_that_verify_the_certificate(ca, t
 
     assert "trust store of node 9, so" in warnings[1][0].text
     assert "trust store of nodes 1, 2, so" in warnings[9][0].text
+
+
+@pytest.mark.parametrize(
+    ("listener", "is_urgent"),
+    [
+        (TlsListener("A", rejection="no"), True),
+        (TlsListener("A", handshake_failure="no"), True),
+        (TlsListener("A", rejection="no", excuse="It may be overridden"), True),
+        (TlsListener("A", handshake_failure="no", excuse="It fails today"), False),
+    ],
+)
+def test_warning_about_a_store_is_urgent_if_the_restart_may_break_it(listener, is_urgent):
+    verdict = judge_node(NodeTls((listener,)), severity=Severity.REFUSAL_IF_IT_REMAINS)
+
+    assert [warning.is_urgent for warning in verdict.warnings] == [is_urgent]

@@ -27,7 +27,9 @@ final class JvmOptions {
     private final UnitEnvironment unit;
     /** The variables that Kafka's script passes on. */
     final List<String> variables = new ArrayList<>();
-    /** The sizes and -XX options. It is empty if options from elsewhere may unlock or override them. */
+    /** Whether Java also gets options from elsewhere, which may unlock or override those of the unit. */
+    final boolean areIncomplete;
+    /** The sizes and -XX options. It is empty if they are incomplete. */
     private final List<String> options = new ArrayList<>();
 
     JvmOptions(UnitEnvironment unit) {
@@ -48,7 +50,8 @@ final class JvmOptions {
                 }
             }
         }
-        if (hasUnknownOptions) {
+        areIncomplete = hasUnknownOptions;
+        if (areIncomplete) {
             options.clear();
         }
     }

@@ -46,6 +46,9 @@ public final class LaunchCheck {
     public static void main(String[] arguments) throws Exception {
         Response response = new Response(new PrintStream(System.out, true, "UTF-8"));
         UnitEnvironment unit = new UnitEnvironment(readAll(System.in));
+        for (String name : unit.doubtfulNames()) {
+            response.sayReason("launch_skipped", "value " + name);
+        }
         if (unit.isCertain()) {
             new LaunchCheck(new Node(arguments), response, unit, Paths.get(arguments[3])).run();
         }
@@ -64,6 +67,11 @@ public final class LaunchCheck {
             report(options.findRejection(java));
         } else if (java != null && isUnusable(java.toString())) {
             report("its unit sets JAVA_HOME to " + unit.get("JAVA_HOME") + ", where bin/java is missing or unreadable");
+        } else {
+            response.say("launch_skipped", "java");
+        }
+        if (options.areIncomplete) {
+            response.say("launch_skipped", "more_options");
         }
         report(options.findHeapConflict());
         report(options.findStrayWord());

@@ -3,6 +3,8 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
+import java.util.TreeSet;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -17,6 +19,9 @@ final class UnitEnvironment {
             "(?m)^[ \t]*(\\w+)[ \t]*=[ \t]*(?:\"([^\"]*)\"[ \t]*$|'([^']*)'[ \t]*$|(.*))");
     private static final String USED_NAME =
             "KAFKA_\\w*OPTS|\\w*JAVA\\w*_OPTIONS|JAVA_HOME|PATH|LOG_DIR|GC_LOG_ENABLED|EXTRA_ARGS";
+    private static final String QUOTES_AND_ESCAPES = "\"'\\";
+    /** This stands for a comment line. The shell cannot pass it to us. */
+    private static final String COMMENT = "\0";
 
     private final Map<String, String> variables = new HashMap<>();
 
@@ -29,28 +34,42 @@ final class UnitEnvironment {
         for (Matcher item = FROM_BUSCTL.matcher(parts[0]); item.find(); ) {
             variables.put(item.group(1), item.group(2));
         }
-        String withoutComments = parts[1].replaceAll("(?m)^[ \t]*[#;].*", "");
+        String withoutComments = parts[1].replaceAll("(?m)^[ \t]*[#;].*", COMMENT);
         String logicalLines = withoutComments.replace("\\\n", "");
         for (Matcher line = IN_FILE.matcher(logicalLines); line.find(); ) {
             String quoted = line.group(2) != null ? line.group(2) : line.group(3);
-            variables.put(line.group(1), quoted != null ? quoted : line.group(4).trim());
+            variables.put(line.group(1), quoted != null ? quoted : line.group(4).replaceAll("\\s+$", ""));
         }
     }
 
     /** Return false if a value has escapes or inner quotes, whose meaning depends on systemd's version. */
     boolean isCertain() {
-        return variables.keySet().stream()
-                .filter(name -> name.matches(USED_NAME))
-                .noneMatch(name -> get(name).matches("(?s).*[\"'\\\\].*"));
+        return namesWithAnyOf(QUOTES_AND_ESCAPES).isEmpty();
+    }
+
+    /** Return the variables with such a value, or with a comment line that systemd may keep in the value. */
+    Set<String> doubtfulNames() {
+        return namesWithAnyOf(QUOTES_AND_ESCAPES + COMMENT);
+    }
+
+    private Set<String> namesWithAnyOf(String characters) {
+        Set<String> names = new TreeSet<>();
+        for (Map.Entry<String, String> variable : variables.entrySet()) {
+            boolean hasAny = variable.getValue().chars().anyMatch(character -> characters.indexOf(character) >= 0);
+            if (hasAny && variable.getKey().matches(USED_NAME)) {
+                names.add(variable.getKey());
+            }
+        }
+        return names;
     }
 
     boolean has(String name) {
         return variables.containsKey(name);
     }
 
-    /** Return a value, or "" if the variable is not set. */
+    /** Return a value without its comment lines, or "" if the variable is not set. */
     String get(String name) {
-        return variables.getOrDefault(name, "");
+        return variables.getOrDefault(name, "").replace(COMMENT, "");
     }
 
     /** Split a value as Kafka's script does. */

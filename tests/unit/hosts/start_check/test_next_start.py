@@ -10,7 +10,11 @@ from contextlib import ExitStack
 import pytest
 
 from kafka_rolling_restart.hosts.facts import parse
-from kafka_rolling_restart.hosts.start_check.response import Configuration, judge_configuration
+from kafka_rolling_restart.hosts.start_check.response import (
+    Configuration,
+    describe_failed_start,
+    judge_configuration,
+)
 from tests.support.effort import effort
 from tests.support.local.node_process import node_process
 from tests.support.local.query_script import run_query
@@ -517,3 +521,23 @@ def test_override_removed_from_the_unit_is_dropped(host, command):
     assert "a=1" not in arguments
     # This flag would make the check apply the overrides of the old process.
     assert "keep_overrides" not in arguments
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_missing_environment_file_of_a_wrapper_is_found(host, is_stopped):
+    host.start_old_release()
+    required = "EnvironmentFiles=/TMP/kafka/kafka.env (ignore_errors=no)"
+
+    result = host.check_unit("ExecStart=/opt/wrapper", required, is_stopped=is_stopped)
+
+    assert describe_failed_start(result).startswith("Its unit needs the environment file")
+    assert result.settings is not None  # lost lines are still detected
+
+
+@pytest.mark.parametrize(
+    ("command", "note_count"), [("/opt/wrapper", 1), ("/etc/init.d/kafka start", 0)]
+)
+def test_unchecked_launch_gets_a_note_unless_it_is_an_init_script(host, command, note_count):
+    host.start_old_release()
+
+    assert len(host.check_unit(f"ExecStart={command}").launch_skipped) == note_count
