@@ -21,7 +21,7 @@ from kafka_rolling_restart.cli.options import PATH_OPTION, WAIT, WRONG_USAGE
 from kafka_rolling_restart.cli.resume import call_of, resume_line
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError, Warn
-from kafka_rolling_restart.hosts.host import BEFORE_STOP, REBOOT
+from kafka_rolling_restart.hosts.host import AFTER_START, BEFORE_STOP, REBOOT
 from kafka_rolling_restart.hosts.host_factory import HostFactory
 from kafka_rolling_restart.hosts.ssh.config import SshConfig, SshOptions
 from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels
@@ -31,7 +31,7 @@ from kafka_rolling_restart.output.notify import Notifier, run_check_command, run
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.report_file import ReportFile, ReportOnStdout
 from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.roll.batch.tasks import AFTER_START, add_host_commands
+from kafka_rolling_restart.roll.batch.tasks import add_host_commands
 from kafka_rolling_restart.settings.access import (
     DIGEST,
     HOST,

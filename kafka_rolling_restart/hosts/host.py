@@ -24,7 +24,7 @@ from kafka_rolling_restart.hosts.guard import Guard
 from kafka_rolling_restart.hosts.log_errors import (
     LoadedLogs,
 )
-from kafka_rolling_restart.hosts.node import BEFORE_STOP, REBOOT, HostedNode
+from kafka_rolling_restart.hosts.node import AFTER_START, BEFORE_STOP, REBOOT, HostedNode
 from kafka_rolling_restart.hosts.owner import OwnerQueries
 from kafka_rolling_restart.hosts.preflight import HostPreflight
 from kafka_rolling_restart.hosts.privileges import Privileges
@@ -47,7 +47,7 @@ from kafka_rolling_restart.settings.secret import Secret
 if TYPE_CHECKING:
     from kafka_rolling_restart.hosts.ssh.client import SshHost
 
-__all__ = ["BEFORE_STOP", "REBOOT", "Host"]
+__all__ = ["AFTER_START", "BEFORE_STOP", "REBOOT", "Host"]
 
 
 class Host:

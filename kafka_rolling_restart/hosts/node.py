@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from kafka_rolling_restart.hosts.ssh.client import SshHost
 
 BEFORE_STOP = "--before-stop"
+AFTER_START = "--after-start"
 REBOOT = "--reboot"
 
 

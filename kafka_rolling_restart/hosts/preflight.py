@@ -42,6 +42,7 @@ from kafka_rolling_restart.hosts.start_check.response import (
 from kafka_rolling_restart.hosts.stop_effects import find_dependent_units, find_private_data
 from kafka_rolling_restart.hosts.sudo import Account
 from kafka_rolling_restart.hosts.unit import (
+    SERVICE,
     Unit,
     kill_timeout_s,
     parse_unit,
@@ -58,7 +59,10 @@ UNREAD_FILE = (
     "the host could not read the properties file of the running process. Check that its log "
     "directories have free space, and survive the restart"
 )
-HIDDEN_UNIT = "its start command is not the plain start of one unit"
+HIDDEN_UNIT = (
+    "its start command is not the plain start of one unit. To allow the check, use just "
+    "`systemctl start NAME`, to which the tool adds sudo itself"
+)
 UNMEASURED_DIRS = (
     "the host could not query the file system of a log directory. Check that each one exists, has "
     "free space, and survives the restart"
@@ -80,6 +84,15 @@ class _Units:
     @property
     def start_properties(self) -> Mapping[str, str]:
         return self.by_name.get(self.start_name, {})
+
+    @property
+    def stopped_name(self) -> str:
+        """The unit that the stop ends, even if only the start command names it."""
+        return self.stop_name or self.start_name
+
+    @property
+    def stopped_properties(self) -> Mapping[str, str]:
+        return self.by_name.get(self.stopped_name, {})
 
     @property
     def start_unit(self) -> Unit | None:
@@ -127,11 +140,15 @@ class HostPreflight:
                 problems.append(finding)
             else:
                 warnings.append(finding)
-        profile = replace(profile, start_warnings=find_warnings(configuration))
+        profile = replace(
+            profile,
+            start_warnings=find_warnings(configuration),
+            launch_skipped=configuration.launch_skipped,
+        )
         warnings += profile.start_warnings
         unchecked += self._start_check.skipped_checks()
         unchecked += self._node.container.skipped_checks()
-        if configuration.settings is not None and self._hides_its_unit(units):
+        if configuration.settings is not None and self._hides_its_unit(units, process):
             unchecked.append(Unchecked(JVM_OPTIONS, HIDDEN_UNIT))
 
         log_dir_warnings, skipped = self._check_log_dirs(visible_jvm, profile)
@@ -172,16 +189,25 @@ class HostPreflight:
         by_name = {}
         for name in {stop_name, start_name}:
             if name:
-                by_name[name] = dict(parse(self._queries.send(QUERY_TIMEOUT_S, "unit", name)))
+                by_name[name] = self._read_unit(name)
         return _Units(by_name, stop_name, start_name)
 
-    def _hides_its_unit(self, units: _Units) -> bool:
+    def _read_unit(self, name: str) -> dict[str, str]:
+        return dict(parse(self._queries.send(QUERY_TIMEOUT_S, "unit", name)))
+
+    def _hides_its_unit(self, units: _Units, process: HostProcess) -> bool:
         """Return whether systemd runs the node, but the start command shows no unit to check."""
         if self._node.process_query.unit or self._node.container.exists:
             return False
         if stop_unit := parse_unit(units.stop_properties):
             return not stop_unit.is_script
-        return "systemctl" in self._node.start_command
+        if "systemctl" in self._node.start_command:
+            return True
+        pid = process.jvm.pid if process.jvm else None
+        service = process.lookalike_units.get(pid or 0, "").removesuffix(SERVICE)
+        unit = parse_unit(self._read_unit(service)) if service else None
+        # Under Supervisor or cron, the node is not the main process of its service.
+        return unit is not None and unit.main_pid == pid and not unit.is_script
 
     def _find_process(self, metrics_jvm: Jvm | None, units: _Units) -> tuple[HostProcess, bool]:
         """Return the process that the commands target, and whether the host shows the node's."""
@@ -270,7 +296,9 @@ class HostPreflight:
             if not self._start_check.is_enabled:
                 severity = Severity.WARNING
             yield replace(removal, is_urgent=severity is not Severity.REFUSAL), severity
-        yield from find_dependent_units(self._node, units.stop_properties, other_node_units)
+        yield from find_dependent_units(
+            self._node, units.stopped_name, units.stopped_properties, other_node_units
+        )
 
     # The log directories
 
@@ -363,7 +391,7 @@ class HostPreflight:
     ) -> Iterator[Problem]:
         yield from self._node.container.find_data_loss()
         if not (self._node.container.exists or process.is_in_container):  # it has its own /tmp
-            yield from find_private_data(units.stop_properties, profile.data_dirs)
+            yield from find_private_data(units.stopped_properties, profile.data_dirs)
         if self._node.process_query.unit:  # without a unit, a start may run as long as the node
             yield from self._find_earlier_commands("start")
         yield from self._find_old_guard()

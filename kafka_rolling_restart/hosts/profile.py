@@ -29,5 +29,7 @@ class Profile:
     """Whether a failed query is that reason."""
     start_warnings: tuple[Problem, ...] = ()
     """The warnings of the start check, which the plan shows."""
+    launch_skipped: tuple[str, ...] = ()
+    """The reasons in the plan why the unit's JVM options were not checked."""
     no_guard_reason: str = ""
     """The reason why the guard cannot work on this host."""

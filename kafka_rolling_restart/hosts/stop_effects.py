@@ -1,14 +1,14 @@
 """Find out what else systemd does when it stops a node's unit: it stops the units that depend on
 that one, and deletes its private /tmp.
 
-``properties`` is the host's response to `unit` for the unit of the stop command.
+``properties`` is the host's response to `unit` for the unit that is stopped.
 """
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from kafka_rolling_restart.hosts.node import BEFORE_STOP, HostedNode
+from kafka_rolling_restart.hosts.node import AFTER_START, BEFORE_STOP, HostedNode
 from kafka_rolling_restart.hosts.unit import SERVICE, unit_and_verb
 from kafka_rolling_restart.model.severity import Fault, Moment, Severity, severity_of
 from kafka_rolling_restart.model.verdict import Problem
@@ -20,49 +20,56 @@ USE_WANTS = "Change that dependency to Wants= and run `systemctl daemon-reload`"
 
 
 def find_dependent_units(
-    node: HostedNode, properties: Mapping[str, str], other_node_units: Collection[str]
+    node: HostedNode,
+    unit_name: str,
+    properties: Mapping[str, str],
+    other_node_units: Collection[str],
 ) -> Iterator[tuple[Problem, Severity]]:
     """Report the services that stop with the node, if they stay stopped or run another node."""
     if node.reboots:  # a reboot starts them again, and is refused on a host with several nodes
         return
-    own_name, verb = unit_and_verb(node.stop_command)
+    _, verb = unit_and_verb(node.stop_command)
     dependents = sorted(properties.get("dependent", "").split())
-    commands = [text for option, text in node.while_stopped.items() if option != BEFORE_STOP]
-    named = [unit for unit in dependents if _is_started_by([node.start_command, *commands], unit)]
-    started = _with_pulled_in([own_name + SERVICE, *named], properties)
-    # `systemctl kill` and --job-mode=ignore-dependencies stop only the units with BindsTo=.
+    named = _find_started_by(node.start_command, dependents)
+    started = _with_pulled_in([unit_name + SERVICE, *named], properties)
+    may_start_others = "start_post" in properties or not node.is_start_plain
+    # `systemctl kill`, a script or --job-mode=ignore-dependencies may leave them running.
     is_certain = verb == "stop" and "ignore-" not in node.stop_command
 
     def describe_stop(units: Sequence[str]) -> str:
         stops = "also stops" if is_certain else "may also stop"
         return f"`{node.stop_command}` {stops} {', '.join(units)} (Requires=, BindsTo= or PartOf=)"
 
-    left_stopped = []
+    # --after-start cannot bring a node back, because the run stops before that command.
     for unit in dependents:
         if unit in other_node_units:
-            may_start_it = unit in started or "start_post" in properties or not node.is_start_plain
-            repairs = replace(node.repairs, start=may_start_it or not is_certain)
+            may_run_afterwards = unit in started or may_start_others or not is_certain
+            repairs = replace(node.repairs, start=may_run_afterwards)
             text = (
                 f"{describe_stop([unit])}. That unit runs another Kafka node, which would be "
                 f"stopped without any check. {USE_WANTS}"
             )
             severity = severity_of(Fault.DEPENDENT_NODE, Moment.PLAN, repairs)
             yield Problem(text, code=ENDS_DEPENDENT, is_urgent=True), severity
-        elif unit.endswith(SERVICE) and unit not in started:
-            left_stopped.append(unit)
-    if left_stopped:
-        advice = _advise_after_start(left_stopped, "--after-start" in node.while_stopped)
-        text = f"{describe_stop(left_stopped)}, which would stay stopped. {USE_WANTS}, or {advice}"
+
+    for option, command in node.while_stopped.items():
+        if option != BEFORE_STOP:
+            started |= _with_pulled_in(_find_started_by(command, dependents), properties)
+    services = {unit for unit in dependents if unit.endswith(SERVICE)}
+    if left_stopped := sorted(services.difference(started, other_node_units)):
+        has_after_start = AFTER_START in node.while_stopped
+        will = "may" if may_start_others or has_after_start or node.repairs.task else "would"
+        advice = _advise_after_start(left_stopped, has_after_start)
+        text = f"{describe_stop(left_stopped)}, which {will} stay stopped. {USE_WANTS}, or {advice}"
         yield Problem(text, code=ENDS_DEPENDENT, is_urgent=is_certain), Severity.WARNING
 
 
-def _is_started_by(command_lines: Iterable[str], unit: str) -> bool:
-    """Return whether one command in these lines has both the unit's name and a verb that starts."""
-    for command in re.split(r"[;&|\n]", "\n".join(command_lines).replace("\\\n", "")):
+def _find_started_by(command_line: str, units: Sequence[str]) -> Iterator[str]:
+    """Yield the units that a command in this line names together with a verb that starts."""
+    for command in re.split(r"[;&|\n]", command_line.replace("\\\n", "")):
         words = set(re.split(r"[\s/()'\"]", command))
-        if words & START_WORDS and words & {unit, unit.removesuffix(SERVICE)}:
-            return True
-    return False
+        if words & START_WORDS:
+            yield from (unit for unit in units if words & {unit, unit.removesuffix(SERVICE)})
 
 
 def _with_pulled_in(units: Iterable[str], properties: Mapping[str, str]) -> set[str]:

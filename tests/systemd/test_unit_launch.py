@@ -230,7 +230,10 @@ NEEDS = [
 def test_each_verdict_on_what_the_unit_needs_matches_systemd(host):
     render = "[Service]\nType=oneshot\nExecStart=/usr/bin/touch {dir}/new.env\n"
     host.write(f"{UNITS}/render.service", render, 0o644)
-    host.run("systemctl mask zookeeper")
+    # It has to run, because systemd stops a unit that is bound to an inactive one.
+    zookeeper = "[Service]\nExecStart=/bin/sleep infinity\n"
+    host.write("/lib/systemd/system/zookeeper.service", zookeeper, 0o644)
+    host.run("systemctl start zookeeper && systemctl mask zookeeper")
     for launch in NEEDS:
         print(f"--- {launch.name}")
         host.install(launch)

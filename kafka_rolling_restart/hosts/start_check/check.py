@@ -85,6 +85,10 @@ class StartCheck:
         warnings = [warning for warning in find_warnings(self.result) if warning not in planned]
         if self.result.broken:
             warnings.append(describe_fault(self.result, Severity.WARNING))
+        for reason in self.result.launch_skipped:
+            if reason not in self._node.profile.launch_skipped:
+                text = f"its JVM options were not checked before its stop: {reason}"
+                warnings.append(Problem(text, code="configuration-unchecked"))
         return warnings
 
     def check_stopped(self) -> Configuration:

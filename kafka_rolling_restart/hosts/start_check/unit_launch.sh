@@ -104,8 +104,8 @@ read_environment() {
     [ "${#contents}" -le "$MAX_WHOLE" ] || skip_launch unusual_file
     # `systemctl show` prints a value with a space differently in each version, and not at all in 239.
     object=$(ask_systemd call /org/freedesktop/systemd1 Manager GetUnit s "$1.service" | cut -d '"' -f 2)
-    defaults=$(ask_systemd get-property /org/freedesktop/systemd1 Manager Environment) &&
-        variables=$(ask_systemd get-property "$object" Service Environment) || skip_launch busctl
+    defaults=$(ask_systemd get-property /org/freedesktop/systemd1 Manager Environment) || skip_launch busctl
+    variables=$(ask_systemd get-property "$object" Service Environment) || skip_launch busctl
     text=$(printf '%s\n' "$defaults $variables" "$contents")
 }
 

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from kafka_rolling_restart.errors import EndedEarly, Interrupted, SshError
-from kafka_rolling_restart.hosts.host import BEFORE_STOP, REBOOT
+from kafka_rolling_restart.hosts.host import AFTER_START, BEFORE_STOP, REBOOT
 from kafka_rolling_restart.hosts.host_factory import for_node
 from kafka_rolling_restart.hosts.sudo import without_warnings
 from kafka_rolling_restart.model.broker import Broker, names
@@ -29,7 +29,6 @@ KAFKA_TOO_OLD = "kafka-too-old"
 MAX_LINES = 20  # of a command's output that are shown
 REMINDER_S = 300.0  # between two messages about a task that is still running
 REMINDER_IF_DOWN_S = 60.0  # the same, while the broker is down
-AFTER_START = "--after-start"
 MOMENTS = {BEFORE_STOP: "before a node is stopped", AFTER_START: "once a node is back and in sync"}
 # How the message about a failed task describes the broker. The reason follows.
 IF_FAILED = {

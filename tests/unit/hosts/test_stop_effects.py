@@ -85,8 +85,9 @@ def test_service_that_runs_afterwards_gets_no_warning(preflight, units, options)
     assert not with_code([*readiness.problems, *readiness.warnings])
 
 
-def test_stop_that_takes_another_node_with_it_is_refused(preflight):
-    (problem,) = with_code(preflight(BROKER).problems)
+@pytest.mark.parametrize("options", [{}, command("--after-start", "systemctl start broker")])
+def test_stop_that_takes_another_node_with_it_is_refused(preflight, options):
+    (problem,) = with_code(preflight(BROKER, **options).problems)
 
     assert "also stops broker.service" in problem.text
     assert "Wants=" in problem.text
@@ -101,6 +102,7 @@ def test_stop_that_takes_another_node_with_it_is_refused(preflight):
         ("", {"has_tasks": True}),
         ("", {"stop": "systemctl stop --job-mode=ignore-dependencies kafka"}),
         ("", {"stop": "systemctl kill kafka"}),
+        ("", {"stop": "systemctl stop kafka && sleep 5"}),
     ],
 )
 def test_other_node_gets_an_urgent_warning_if_the_run_may_finish(preflight, line, options):
@@ -126,3 +128,9 @@ def test_data_in_a_private_tmp_gets_an_urgent_warning(preflight, is_private, dat
 
     warnings = with_code(readiness.warnings, "stop-loses-data")
     assert [warning.is_urgent for warning in warnings] == [True] * is_lost
+
+
+def test_private_tmp_is_also_deleted_after_a_stop_script(preflight):
+    readiness = preflight({"kafka": ["PrivateTmp=yes"]}, stop="/opt/stop", data="/tmp/kafka-logs")
+
+    assert with_code(readiness.warnings, "stop-loses-data")

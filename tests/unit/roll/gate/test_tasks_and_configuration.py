@@ -113,3 +113,13 @@ def test_key_store_that_fails_every_handshake_is_treated_alike(roll, kind, stopp
 
     assert world.stopped_ids == stopped_ids
     assert "listener A: Kafka would fail to start: no" in warnings_of(world)[0]  # despite --quiet
+
+
+@pytest.mark.parametrize("is_in_plan", [False, True])
+def test_value_that_prevents_the_check_of_the_launch_is_reported_once(roll, is_in_plan):
+    skipped = "check_launch_skipped value KAFKA_OPTS"
+
+    world, exit_code = roll(before=skipped if is_in_plan else "", after=skipped, is_quiet=False)
+
+    assert world.output.count("KAFKA_OPTS in its unit") == 1
+    assert exit_code == 0
