@@ -61,7 +61,7 @@ UNREAD_FILE = (
 )
 HIDDEN_UNIT = (
     "its start command is not the plain start of one unit. To allow the check, use just "
-    "`systemctl start NAME`, to which the tool adds sudo itself"
+    "`systemctl start NAME`, without sudo, and start any other service with --after-start"
 )
 UNMEASURED_DIRS = (
     "the host could not query the file system of a log directory. Check that each one exists, has "
@@ -76,6 +76,8 @@ class _Units:
     by_name: Mapping[str, Mapping[str, str]]
     stop_name: str
     start_name: str
+    stopped_name: str
+    """The unit that the stop ends, even if the stop command is not a plain one."""
 
     @property
     def stop_properties(self) -> Mapping[str, str]:
@@ -84,11 +86,6 @@ class _Units:
     @property
     def start_properties(self) -> Mapping[str, str]:
         return self.by_name.get(self.start_name, {})
-
-    @property
-    def stopped_name(self) -> str:
-        """The unit that the stop ends, even if only the start command names it."""
-        return self.stop_name or self.start_name
 
     @property
     def stopped_properties(self) -> Mapping[str, str]:
@@ -150,6 +147,8 @@ class HostPreflight:
         unchecked += self._node.container.skipped_checks()
         if configuration.settings is not None and self._hides_its_unit(units, process):
             unchecked.append(Unchecked(JVM_OPTIONS, HIDDEN_UNIT))
+            if not units.stopped_name:
+                unchecked.append(Unchecked("the dependent units and private /tmp", HIDDEN_UNIT))
 
         log_dir_warnings, skipped = self._check_log_dirs(visible_jvm, profile)
         warnings += log_dir_warnings
@@ -186,11 +185,13 @@ class HostPreflight:
     def _read_units(self) -> _Units:
         stop_name, _ = unit_and_verb(self._node.stop_command)
         start_name, _ = unit_and_verb(self._node.start_command)
+        after_sudo, _ = unit_and_verb(self._node.stop_command.removeprefix("sudo "))
+        stopped_name = after_sudo or start_name
         by_name = {}
-        for name in {stop_name, start_name}:
+        for name in {stop_name, start_name, stopped_name}:
             if name:
                 by_name[name] = self._read_unit(name)
-        return _Units(by_name, stop_name, start_name)
+        return _Units(by_name, stop_name, start_name, stopped_name)
 
     def _read_unit(self, name: str) -> dict[str, str]:
         return dict(parse(self._queries.send(QUERY_TIMEOUT_S, "unit", name)))
@@ -199,7 +200,7 @@ class HostPreflight:
         """Return whether systemd runs the node, but the start command shows no unit to check."""
         if self._node.process_query.unit or self._node.container.exists:
             return False
-        if stop_unit := parse_unit(units.stop_properties):
+        if stop_unit := parse_unit(units.stopped_properties):
             return not stop_unit.is_script
         if "systemctl" in self._node.start_command:
             return True

@@ -28,13 +28,14 @@ def find_dependent_units(
     """Report the services that stop with the node, if they stay stopped or run another node."""
     if node.reboots:  # a reboot starts them again, and is refused on a host with several nodes
         return
-    _, verb = unit_and_verb(node.stop_command)
+    _, verb = unit_and_verb(node.stop_command.removeprefix("sudo "))
     dependents = sorted(properties.get("dependent", "").split())
     named = _find_started_by(node.start_command, dependents)
     started = _with_pulled_in([unit_name + SERVICE, *named], properties)
     may_start_others = "start_post" in properties or not node.is_start_plain
     # `systemctl kill`, a script or --job-mode=ignore-dependencies may leave them running.
-    is_certain = verb == "stop" and "ignore-" not in node.stop_command
+    is_likely = "stop" in node.stop_command.split() and "ignore-" not in node.stop_command
+    is_certain = is_likely and verb == "stop"
 
     def describe_stop(units: Sequence[str]) -> str:
         stops = "also stops" if is_certain else "may also stop"
@@ -61,7 +62,7 @@ def find_dependent_units(
         will = "may" if may_start_others or has_after_start or node.repairs.task else "would"
         advice = _advise_after_start(left_stopped, has_after_start)
         text = f"{describe_stop(left_stopped)}, which {will} stay stopped. {USE_WANTS}, or {advice}"
-        yield Problem(text, code=ENDS_DEPENDENT, is_urgent=is_certain), Severity.WARNING
+        yield Problem(text, code=ENDS_DEPENDENT, is_urgent=is_likely), Severity.WARNING
 
 
 def _find_started_by(command_line: str, units: Sequence[str]) -> Iterator[str]:

@@ -54,10 +54,20 @@ def command(option, line):
         (CONNECT, {}, "add --after-start 'systemctl start connect'"),
         (CONNECT, command("--before-stop", "systemctl restart connect"), "add --after-start"),
         (CONNECT, command("--after-start", "start a; check connect"), "command of --after-start"),
+        (CONNECT, {"stop": "sudo systemctl stop kafka", "start": "/opt/start"}, "--after-start"),
+        (CONNECT, {"stop": "systemctl stop kafka && sleep 5"}, "--after-start"),
         (CHAIN, {}, "'systemctl start connect registry'"),
         (CHAIN, command("--after-start", "systemctl start registry"), "`systemctl start connect`"),
     ],
-    ids=["plain", "started too early", "only named", "indirect", "one of two is started"],
+    ids=[
+        "plain",
+        "started too early",
+        "only named",
+        "sudo",
+        "two commands",
+        "indirect",
+        "one of two is started",
+    ],
 )
 def test_service_that_stays_stopped_gets_an_urgent_warning(preflight, units, options, advice):
     readiness = preflight(units, **options)

@@ -26,7 +26,7 @@ def plan(response, *options):
         ("check_launch_skipped value KAFKA_OPTS", [], "KAFKA_OPTS in its unit"),
         ("NeedDaemonReload yes", ["--reboot"], "has changed on disk"),
         ("", ["--start-command=systemctl start kafka1 connect"], "plain start of one unit"),
-        ("", ["--stop-command=/opt/stop", "--start-command=/opt/start"], "plain start of one unit"),
+        ("", ["--stop-command=/opt/stop", "--start-command=/opt/start"], "the dependent units"),
     ],
 )
 def test_skipped_check_of_the_launch_gets_a_note(response, options, reason):
