@@ -19,6 +19,7 @@ from .rootfs import OPERATOR, SERVICE_USER
 from .units import LIBS
 
 PASSWORD = "correct horse"
+JAVA_UNIT_NOTE = "did not check the JVM options of 1 node"  # the unit of broker 1 runs Java itself
 DIRECTORY = "/etc/kafka/tls"
 CLIENTS_PORT = 9094
 SETTINGS = """
@@ -145,7 +146,8 @@ def test_roll_activates_renewed_certificates(tls: TlsFleet, options: tuple[str, 
 
     assert result.exit_code == 0, result.output
     assert "[certificate-" not in result.output
-    assert "[configuration-" not in result.output
+    (note,) = [line for line in result.output.splitlines() if "[configuration-" in line]
+    assert JAVA_UNIT_NOTE in note
     assert "earliest certificate expiry" in result.output
     assert PASSWORD not in result.output
     assert all(tls.served_expiry(node) != old_expiries[node.id] for node in tls.fleet.brokers)
@@ -170,7 +172,9 @@ def test_store_that_a_dynamic_setting_overrides_is_unchecked(tls: TlsFleet, node
         node.system.run(f"{alter_configs} --delete-config {name}")
 
     assert result.exit_code == 0, result.output
-    assert len(lines_with(result, "configuration-unchecked")) == 1
+    launch_note, store_note = lines_with(result, "configuration-unchecked")
+    assert JAVA_UNIT_NOTE in launch_note
+    assert "a dynamic broker setting overrides" in store_note
 
 
 def test_broker_is_not_stopped_if_its_key_store_becomes_invalid_after_the_preflight(
