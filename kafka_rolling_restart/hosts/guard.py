@@ -115,6 +115,11 @@ class Guard:
         self._armed_by = ""
         return True
 
+    @property
+    def may_be_armed(self) -> bool:
+        """Whether a guard was armed, and none has confirmed `rest` since."""
+        return bool(self._armed_by)
+
     def has_acted(self) -> bool:
         """Return whether the guard is known to have acted, because it treated this run as dead."""
         return self._talk is not None and self._talk.prints("acting", LISTEN_S)

@@ -5,7 +5,7 @@ If an internal error aborted the run, the brokers that it has stopped get a star
 
 import math
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
 
@@ -16,7 +16,9 @@ from kafka_rolling_restart.errors import (
     ExitStatus,
     Interrupted,
     ProgramBug,
+    RegistryUnavailable,
     RollingRestartError,
+    SshError,
 )
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, counted, names, ranges
@@ -64,6 +66,9 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     try:
         if isinstance(ended_by, (BrokerDown, Interrupted)):
             ended_by = _check_restarting(roll, ended_by)
+        are_all_back = not (roll.restarting or roll.data_losses or isinstance(ended_by, BrokerDown))
+        if are_all_back and not isinstance(ended_by, Interrupted):
+            _dismiss_remaining_guards(roll)
     except Exception as error:  # the run still says what ended it
         roll.report.traceback(error)
     if roll.data_losses:  # nothing is more urgent, and other advice may be to start the broker
@@ -255,6 +260,32 @@ def _record_late_returns(
         if broker not in roll.data_losses:
             back.append(broker)
     return back
+
+
+def _dismiss_remaining_guards(roll: Roll) -> None:
+    """Disarm the guards that have lost their connection to this run, although their nodes are back.
+    They would undo an operator's next stop."""
+
+    def dismiss(host: Host) -> None:
+        with suppress(SshError), closing(host):
+            if not host.guard.rest():
+                host.prepare()  # the new guard ends its predecessor, and is disarmed
+
+    hosts = {node: roll.hosts[node.id] for node in roll.done}
+    calls = {
+        node: partial(dismiss, host) for node, host in hosts.items() if host.guard.may_be_armed
+    }
+    if calls and not _has_lost_lock(roll):  # otherwise, a guard there may belong to another run
+        roll.clock.in_parallel(calls, limit=FINAL_CHECK_S)
+
+
+def _has_lost_lock(roll: Roll) -> bool:
+    try:
+        with suppress(RegistryUnavailable):  # its coordinator may still be loading after a restart
+            roll.lease.lock.ensure_held()
+    except EndedEarly:
+        return True
+    return False
 
 
 def _updated_error(

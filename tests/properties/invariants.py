@@ -338,9 +338,12 @@ def leaves_no_guard_armed(run: SimulatedRun) -> None:
     """A run that ends by itself, with all nodes back and all hosts reachable, disarms every guard.
 
     An armed guard would undo an operator's next stop. One stays on purpose if a stop command has
-    hit another node instead of its own, because that command may yet take effect.
+    hit another node instead of its own, because that command may yet take effect. A run without
+    its lock leaves a disconnected guard alone, because that may be another run's by now.
     """
-    if run.was_terminated or run.result.exit_code == 5 or has_ssh_fault(run.schedule):
+    if run.was_terminated or run.result.exit_code not in (0, 3, 4) or has_ssh_fault(run.schedule):
+        return
+    if any(fault.kind is FaultKind.LOCK_STOLEN for fault in run.schedule.faults):
         return
     may_yet_stop = set()
     if run.world.roll.wrong_stop.option:

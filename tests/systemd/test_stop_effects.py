@@ -38,6 +38,11 @@ def roll(fleet, *arguments, node_id=2):
     return result
 
 
+def wait_until_no_guard_runs(system):
+    list_guards = "pgrep -f '[r]olling-restart-guard'"
+    wait_for("the guards have exited", lambda: not system.run(list_guards, check=False), 15)
+
+
 def test_dependent_services_run_after_either_piece_of_advice(fleet, system):
     service = ("[Service]", "ExecStart=/bin/sleep infinity", "[Unit]")
     install(system, "registry.service", *service, "Requires=kafka.service")
@@ -106,5 +111,13 @@ def test_no_guard_remains_after_a_stop_of_two_nodes(fleet_with_controllers, syst
     result = roll(fleet_with_controllers, stop_both, *CONTROLLER_COMMANDS)
 
     assert (result.exit_code, result.code) == (ExitCode.ENDED_EARLY, "stopped-another-node")
-    list_guards = "pgrep -f '[r]olling-restart-guard'"
-    wait_for("the guards have exited", lambda: not system.run(list_guards, check=False), 15)
+    wait_until_no_guard_runs(system)
+
+
+def test_no_guard_remains_after_its_connection_was_cut(fleet, system):
+    cut = f"ExecStartPost=-+/usr/bin/pkill -u {OPERATOR} -x sshd"
+    install(system, "kafka.service.d/cut.conf", "[Service]", cut)
+
+    assert roll(fleet).exit_code == 0
+
+    wait_until_no_guard_runs(system)

@@ -303,3 +303,25 @@ def test_single_restart_that_no_unit_counts_is_no_crash_loop():
 
     assert len(world.servers[0].jvms) == 3
     assert world.ending.code == "broker-still-starting"
+
+
+def test_guard_of_a_broker_that_came_back_late_is_disarmed() -> None:
+    """The run gives up on broker 1 after 60 s, and waits longer for broker 2, in the same batch."""
+    late = BrokerBehaviour(log_recovery_s=75.0, log_count=1)
+    slow = BrokerBehaviour(exits_after_s=50.0, log_recovery_s=50.0)
+    world = World(Schedule(brokers=(late, slow, HEALTHY_BROKER, HEALTHY_BROKER), max_unavailable=2))
+
+    result = world.run()
+
+    assert world.ending.code == "broker-back-late"
+    assert result.guarded == set()
+
+
+@pytest.mark.parametrize("is_lock_stolen", [False, True])
+def test_disconnected_guard_is_disarmed_only_under_the_lock(is_lock_stolen: bool) -> None:
+    faults = [Fault(FaultKind.SSH_CUT, node_index=0, after_stop=1, delay_s=6.0)]
+    if is_lock_stolen:
+        faults.append(Fault(FaultKind.LOCK_STOLEN, after_stop=1, delay_s=6.0, duration_s=900.0))
+    world = World(Schedule(brokers=(HEALTHY_BROKER,) * 3, plan_size=1, faults=tuple(faults)))
+
+    assert world.run().guarded == ({1} if is_lock_stolen else set())
