@@ -60,7 +60,7 @@ UNREAD_FILE = (
     "directories have free space, and survive the restart"
 )
 HIDDEN_UNIT = (
-    "its start command is not the plain start of one unit. To allow the check, use just "
+    "its start command is not the plain start of one unit. For a system unit, use just "
     "`systemctl start NAME`, without sudo, and start any other service with --after-start"
 )
 UNMEASURED_DIRS = (
