@@ -17,6 +17,7 @@ from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
+from kafka_rolling_restart.model.severity import Repairs, severity_of
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.roll.preflight import preflight
 from kafka_rolling_restart.roll.roll import Roll
@@ -55,6 +56,9 @@ class FakeHost:
             Presence.PRESENT, Jvm(start_ms=self._node_id, uptime_ms=1000, pid=self._node_id)
         )
         return Readiness(is_process_visible=True, process=process, settings=NEXT_SETTINGS)
+
+    def severity(self, fault, moment):
+        return severity_of(fault, moment, Repairs())
 
 
 def serve(brokers):
