@@ -60,7 +60,7 @@ class Change:
     note: str = ""
     status: Status = Status.PLANNED
     is_risky: bool = False
-    """Whether it loses data or weakens security. See rules/hazards.py."""
+    """Whether it loses data, weakens security or cuts the broker off. See rules/hazards.py."""
     command: str = ""
     """What makes it take effect, if a dynamic setting prevents that."""
     is_setting: bool = True

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from kafka_rolling_restart.model.changes import LostLine, RunningSettings
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
+from kafka_rolling_restart.rules import listeners
 from kafka_rolling_restart.rules.settings import (
     LISTENER_PREFIX,
     NODE_IDS,
@@ -110,6 +111,11 @@ def _is_switched_off(name: str, old: Lookup, new: Lookup) -> bool:
 
 
 DELETES = "older records will be DELETED"
+ONLY_LOCAL = "clients and brokers on other hosts CANNOT CONNECT to a loopback address"
+TWO_ROLLS = (
+    "the broker CANNOT REPLICATE from brokers that still have the old listeners. Use two rolls: "
+    "first add a new listener to all brokers, then make it the inter-broker listener"
+)
 HAZARDS = (
     Hazard("log.retention.ms", _shortens_retention, DELETES, True, topic_setting="retention.ms"),
     Hazard("log.retention.bytes", _lowers_limit, DELETES),  # without the line, it is unlimited
@@ -131,6 +137,16 @@ HAZARDS = (
         _is_switched_off,
         "records in tiered storage will be UNAVAILABLE",
     ),
+    Hazard(listeners.LISTENERS, listeners.moves_to_loopback, ONLY_LOCAL),
+    Hazard(listeners.ADVERTISED, listeners.moves_to_loopback, ONLY_LOCAL),
+    Hazard(
+        listeners.ADVERTISED,
+        listeners.loses_advertised_address,
+        "clients will get ANOTHER ADDRESS: the one in `listeners`, or else the machine's own name",
+    ),
+    Hazard(listeners.INTER_BROKER_NAME, listeners.replicates_over_new_listener, TWO_ROLLS),
+    Hazard(listeners.INTER_BROKER_PROTOCOL, listeners.replicates_over_new_listener, TWO_ROLLS),
+    Hazard(listeners.PROTOCOL_MAP, listeners.changes_inter_broker_protocol, TWO_ROLLS),
 )
 
 
@@ -139,6 +155,8 @@ def describe_harm(
 ) -> str:
     """Return the harm that the change of one line does, or ""."""
     old, new = in_effect(running, upcoming)
+    old = listeners.with_dynamic_listeners(old, running)
+    new = listeners.with_dynamic_listeners(new, running)
     setting = synonyms_of(LISTENER_PREFIX.sub("", name))[0]
     hazards = (hazard for hazard in among if hazard.setting == setting)
     return "; ".join(hazard.harm for hazard in hazards if hazard.occurs(name, old, new))

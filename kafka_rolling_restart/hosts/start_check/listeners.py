@@ -11,12 +11,12 @@ from itertools import pairwise
 from cryptography import x509
 
 from kafka_rolling_restart.hosts.facts import ANY_ADDRESS
+from kafka_rolling_restart.model.endpoints import Endpoints, parse_endpoints
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.tls import Chain, Store, TlsListener
 
 Pairs = Sequence[tuple[str, str]]
 
-ENDPOINT = re.compile(r"(.*)://\[?([\w.%:-]*?)\]?:(\d{1,5})\Z")
 VOTER = re.compile(r"(\d+)@\[?(.*?)\]?:\d+\Z")
 FAILS_TODAY = "The listener already fails every handshake, so the restart changes nothing"
 
@@ -125,9 +125,8 @@ def _internal_names(settings: NextSettings) -> set[str]:
     return {name.upper() for name in names}
 
 
-def _endpoints(settings: NextSettings, name: str) -> dict[str, tuple[str, int]]:
-    matches = map(ENDPOINT.match, _listed(settings, name))
-    return {match[1].upper(): (match[2], int(match[3])) for match in matches if match}
+def _endpoints(settings: NextSettings, name: str) -> Endpoints:
+    return parse_endpoints(settings.values.get(name, ""))
 
 
 def _with_addresses(listener: TlsListener, settings: NextSettings) -> TlsListener:

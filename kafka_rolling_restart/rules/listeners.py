@@ -1,0 +1,90 @@
+"""Which edits of its listeners cut a broker off from clients or other brokers. Pure functions.
+
+`HAZARDS` in `hazards.py` says to which settings each rule applies.
+"""
+
+from ipaddress import ip_address
+
+from kafka_rolling_restart.model.changes import RunningSettings
+from kafka_rolling_restart.model.endpoints import Endpoints, parse_endpoints
+from kafka_rolling_restart.rules.settings import Lookup
+
+LISTENERS = "listeners"
+ADVERTISED = "advertised.listeners"
+PROTOCOL_MAP = "listener.security.protocol.map"
+INTER_BROKER_NAME = "inter.broker.listener.name"
+INTER_BROKER_PROTOCOL = "security.inter.broker.protocol"
+DEFAULT_LISTENERS = "PLAINTEXT://:9092"  # before Kafka 3.0, a broker reports no default
+
+
+def with_dynamic_listeners(static: Lookup, running: RunningSettings) -> Lookup:
+    """Return a lookup that also knows the listeners that were added with kafka-configs.sh."""
+
+    def lookup(name: str) -> str:
+        if name in (LISTENERS, ADVERTISED, PROTOCOL_MAP):
+            return running.dynamic.get(name) or static(name)
+        return static(name)
+
+    return lookup
+
+
+def moves_to_loopback(name: str, old: Lookup, new: Lookup) -> bool:
+    """Return whether this line moves a listener that other hosts could reach to loopback."""
+    published = _bound(old) | _advertised(old)  # a controller listener need not be advertised
+    reachable = published.keys() - _on_loopback(published)
+    moved = _on_loopback(parse_endpoints(new(name))) - _on_loopback(parse_endpoints(old(name)))
+    return bool(reachable & moved)
+
+
+def loses_advertised_address(name: str, old: Lookup, new: Lookup) -> bool:
+    """Return whether this line is gone, and `listeners` has another address in its place."""
+    if new(name):
+        return False
+    before = parse_endpoints(old(name).lower())
+    after = parse_endpoints(_listeners(new).lower())
+    return any(before[listener] != after[listener] for listener in before.keys() & after.keys())
+
+
+def replicates_over_new_listener(_name: str, old: Lookup, new: Lookup) -> bool:
+    """Return whether the inter-broker listener will be one that the broker lacks so far."""
+    return _inter_broker(new) not in (_inter_broker(old), *_advertised(old))
+
+
+def changes_inter_broker_protocol(_name: str, old: Lookup, new: Lookup) -> bool:
+    listener = _inter_broker(new)
+    return listener in _advertised(old) and _protocol(listener, old) != _protocol(listener, new)
+
+
+def _listeners(lookup: Lookup) -> str:
+    return lookup(LISTENERS) or DEFAULT_LISTENERS
+
+
+def _bound(lookup: Lookup) -> Endpoints:
+    return parse_endpoints(_listeners(lookup))
+
+
+def _advertised(lookup: Lookup) -> Endpoints:
+    return parse_endpoints(lookup(ADVERTISED)) or _bound(lookup)
+
+
+def _on_loopback(endpoints: Endpoints) -> set[str]:
+    return {listener for listener, (host, _port) in endpoints.items() if _is_loopback(host)}
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host.lower() in ("localhost", "localhost.localdomain")
+
+
+def _inter_broker(lookup: Lookup) -> str:
+    return (lookup(INTER_BROKER_NAME) or lookup(INTER_BROKER_PROTOCOL) or "PLAINTEXT").upper()
+
+
+def _protocol(listener: str, lookup: Lookup) -> str:
+    for item in lookup(PROTOCOL_MAP).upper().split(","):
+        name, _, protocol = item.partition(":")
+        if name.strip() == listener:
+            return protocol.strip()
+    return listener  # by default, a listener is named after its protocol
