@@ -182,7 +182,8 @@ correct_need_for_reload() {
 
 # list_stopped_with UNIT, list_pulled_in UNIT: the units that its stop also stops, and that its start also starts
 list_stopped_with() {
-    systemctl show -p RequiredBy -p BoundBy -p ConsistsOf "$1" | sed -En 's/^(RequiredBy|BoundBy|ConsistsOf)=//p'
+    systemctl show -p RequiredBy -p BoundBy -p ConsistsOf -p RequisiteOf "$1" |
+        sed -En 's/^(RequiredBy|BoundBy|ConsistsOf|RequisiteOf)=//p'
 }
 
 list_pulled_in() {
@@ -389,6 +390,17 @@ read_journal() {
     fi
 } 2> /dev/null
 
+# read_recent_journal UNIT SECONDS: with --since, journalctl 252 and that of RHEL 8 print the first 500 entries
+# instead of the last, and on RHEL 8, -r does not help. If 500 lines are recent, so are the unit's last 500.
+read_recent_journal() {
+    read_journal -u "$1" "--since=-$2s"
+    [ "$(printf '%s\n' "$text" | grep -c '')" -ge 500 ] || return 0
+    recent=$text
+    read_journal -u "$1"
+    # sudo may allow only the first command, and an entry may have several lines
+    text=$(printf '%s\n' "${text:-$recent}" | tail -n 500)
+}
+
 # read_files DIRECTORY SECONDS: the ends of Kafka's own log files, if they changed in the last SECONDS
 read_files() {
     # shellcheck disable=SC2016 # the inner shell has all of it
@@ -583,7 +595,7 @@ log() {
         read_journal "_SYSTEMD_INVOCATION_ID=$3"
     elif [ -n "$2" ]; then
         source="journal"
-        read_journal -u "$2.service" "--since=-$5s"
+        read_recent_journal "$2.service" "$5"
     fi
     [ "$source$text" != journal ] || [ ! -d /run/systemd/system ] || say unread_journal yes
     [ -z "${7-}" ] || printf '%s\n' "$text" | grep -Eq -e "$7" || text=

@@ -16,6 +16,7 @@ from kafka_rolling_restart.text import quoted
 
 ENDS_DEPENDENT = "stop-ends-dependent-unit"
 START_WORDS = frozenset({"start", "restart", "reload-or-restart"})
+DEPENDENCIES = "Requires=, Requisite=, BindsTo= or PartOf="
 USE_WANTS = "Change that dependency to Wants= and run `systemctl daemon-reload`"
 
 
@@ -39,7 +40,7 @@ def find_dependent_units(
 
     def describe_stop(units: Sequence[str]) -> str:
         stops = "also stops" if is_certain else "may also stop"
-        return f"`{node.stop_command}` {stops} {', '.join(units)} (Requires=, BindsTo= or PartOf=)"
+        return f"`{node.stop_command}` {stops} {', '.join(units)} ({DEPENDENCIES})"
 
     # --after-start cannot bring a node back, because the run stops before that command.
     for unit in dependents:

@@ -43,9 +43,10 @@ def wait_until_no_guard_runs(system):
     wait_for("the guards have exited", lambda: not system.run(list_guards, check=False), 15)
 
 
-def test_dependent_services_run_after_either_piece_of_advice(fleet, system):
+@pytest.mark.parametrize("dependency", ["Requires", "Requisite"])
+def test_dependent_services_run_after_either_piece_of_advice(fleet, system, dependency):
     service = ("[Service]", "ExecStart=/bin/sleep infinity", "[Unit]")
-    install(system, "registry.service", *service, "Requires=kafka.service")
+    install(system, "registry.service", *service, f"{dependency}=kafka.service")
     install(system, "connect.service", *service, "Requires=registry.service")
     system.run("systemctl start connect")
 

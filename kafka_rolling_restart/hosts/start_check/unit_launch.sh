@@ -10,6 +10,7 @@
 # check_launch UNIT: this takes only a small JVM, so its result is not kept between two checks. It adds
 # these words to `$flags` if they apply:
 #   may_be_corrected    a command of the unit or an edited script may replace a variable, or install a file
+#   exports_NAME        a script exports this variable, which may replace the value from the unit
 #   script_sets_log_dir without LOG_DIR in the unit, the logs may be outside the release, as with a package
 check_launch() (
     [ -n "$1" ] || return 0
@@ -31,6 +32,10 @@ check_launch() (
     if [ -n "$unit_prelude" ] || runs_commands_first || changes_permissions "$1" || ! are_scripts_unedited; then
         flags="$flags may_be_corrected"
     fi
+    # Kafka's own scripts export only the variables for the heap and for Log4j, and only if they are empty.
+    for variable in KAFKA_OPTS KAFKA_JVM_PERFORMANCE_OPTS KAFKA_GC_LOG_OPTS KAFKA_JMX_OPTS; do
+        ! say "$scripts" | grep -Eq "export +$variable=" || flags="$flags exports_$variable"
+    done
     ! scripts_set_log_dir || flags="$flags script_sets_log_dir"
     run_launch_check
 )
@@ -123,15 +128,14 @@ read_scripts() {
         grep -v '^[[:space:]]*#')
 }
 
-# are_scripts_unedited: do those scripts certainly pass the unit's variables to Java as they are? The
-# originals set these variables only inside an `if`, export only those for the heap and for Log4j, never
-# choose a Java, and read no other file.
+# are_scripts_unedited: do those scripts certainly pass the unit's variables to Java as they are, apart from
+# those that they export? The originals set these variables only inside an `if`, never choose a Java, and read
+# no other file.
 # shellcheck disable=SC2016 # the patterns have dollar signs
 are_scripts_unedited() {
     say "$scripts" | grep -Eq 'exec "?[$]JAVA"? .*[$]KAFKA_OPTS' || return 1
     unconditional=$(say "$scripts" | sed '/^if /,/^fi/{/^[[:space:]]/d;}; /^KAFKA_LOG4J_.*[$]KAFKA_LOG4J_OPTS/d')
     ! say "$unconditional" | grep -Eq '^[[:space:]]*(export +)?KAFKA_[A-Z4_]*OPTS[+]?=' &&
-        ! say "$scripts" | grep -Eq 'export +KAFKA_(JVM_PERFORMANCE_|GC_LOG_|JMX_)?OPTS=' &&
         ! say "$scripts" | grep -Eq '(^|[[:space:];])(JAVA_HOME=|PATH=|JAVA="?/|unset )|-XX:[+](Unlock|Ignore)' &&
         ! say "$scripts" | grep -Eq '(^|&&|;|then )[[:space:]]*([.]|source) '
 }

@@ -11,7 +11,7 @@ check_needs() (
         case $other in *.service) ;; *) continue ;; esac
         case $(unit_property "${other%.service}" LoadState) in
             not-found) say unit_broken "its unit requires $other, which does not exist" ;;
-            masked) say unit_broken "its unit requires $other, which is masked" ;;
+            masked) ignores_masked_units || say unit_broken "its unit requires $other, which is masked" ;;
         esac
     done
     [ -z "$has_rebooted" ] || return 0
@@ -21,6 +21,11 @@ check_needs() (
     path=$(unit_property "$1" WorkingDirectory) # an optional one begins with `!`
     may_create_directory "$1" "$path" || has_own_mounts "$1" || say_if_missing "$1" "working directory" "$path"
 )
+
+# ignores_masked_units: systemd 219 to 228 start a unit although a service that it requires is masked
+ignores_masked_units() {
+    systemctl --version | grep -Eq '^systemd (219|22[0-8])( |$)'
+}
 
 # may_create_directory UNIT PATH: may systemd create it for the unit? ExecStartPre cannot, as it needs it too.
 may_create_directory() {

@@ -88,6 +88,7 @@ TYPO_REASON = "Invalid maximum heap size: -Xmx400mb"
 NEXT_HOME = {"JAVA_HOME": "{dir}/jdk"}
 LOCKED = "-XX:G1NewSizePercent=20"
 EXPORTER = "-javaagent:{dir}/agent.jar=127.0.0.1:19404:"
+EXPORT_IN_IF = 'if [ -z "$KAFKA_HEAP_OPTS" ]; then\n    export KAFKA_OPTS=-Da=b\nfi'
 INNER_COMMENT = f'KAFKA_OPTS="-Da=b \\\n# -Dpw={SECRET} \\\n  -Dc=d"\n'
 
 LAUNCHES = [
@@ -186,8 +187,17 @@ LAUNCHES = [
         WARNED,
         opts("-Xmx400mb"),
         "edited start script",
-        edit='if [ -z "$KAFKA_HEAP_OPTS" ]; then\n    export KAFKA_OPTS=-Da=b\nfi',
+        edit=EXPORT_IN_IF,
     ),
+    Launch("typo in another variable", REFUSED, TYPO, TYPO_REASON, edit=EXPORT_IN_IF),
+    Launch(
+        "deleted Java with such an edit",
+        REFUSED,
+        {"JAVA_HOME": "{dir}/jdk-17.0.1"},
+        "where bin/java",
+        edit=EXPORT_IN_IF,
+    ),
+    Launch("such an edit with a sound unit", SOUND, opts("-Dc=d"), edit=EXPORT_IN_IF),
     Launch("script reads a file", WARNED, TYPO, TYPO_REASON, edit="[ -f /a ] && . /a"),
     Launch("edited script with a sound unit", SOUND, heap("-Xmx1g"), edit="export KAFKA_OPTS=-Da"),
     Launch("ExecStartPre", WARNED, TYPO, TYPO_REASON, file="", unit=("ExecStartPre=/bin/date",)),

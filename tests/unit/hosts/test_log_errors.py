@@ -575,3 +575,32 @@ def test_line_that_the_byte_limit_cuts_is_dropped(tmp_path: Path) -> None:
 
     assert "sss" not in output
     assert "xxx" in output
+
+
+# As in systemd 252, -n takes the first entries after --since, and otherwise the last ones. In the
+# files, an entry is one line, with `|` for the line breaks of its message.
+JOURNALCTL = r"""#!/bin/sh
+cd "${0%/*}"
+count=$(echo "$*" | sed 's/.* -n \([0-9]*\).*/\1/')
+case $* in
+    *--since*) head -n "$count" recent ;;
+    *) cat older recent | tail -n "$count" ;;
+esac | tr '|' '\n'
+"""
+
+
+@pytest.mark.parametrize(
+    "entries",
+    ["INFO a\n" * 10, "INFO a\n" * 500, "INFO a\n" * 700, "INFO a|b = c\n" * 300],
+    ids=["short", "one too many", "a stop and a start", "entries with two lines"],
+)
+def test_error_comes_from_the_end_of_the_recent_journal(tmp_path: Path, entries: str) -> None:
+    error = "java.io.IOException: No space left on device"
+    (tmp_path / "older").write_text("ERROR from last week\n")
+    (tmp_path / "recent").write_text(f"{entries}{error}\n")
+    (tmp_path / "journalctl").write_text(JOURNALCTL)
+    (tmp_path / "journalctl").chmod(0o755)
+
+    output = query_log("/bin/sh", unit="kafka", since_s=11, path=str(tmp_path))
+
+    assert parse_log(output, since_s=10.0).lines == (error,)

@@ -61,32 +61,51 @@ public final class LaunchCheck {
     }
 
     private void run() throws IOException, InterruptedException {
-        JvmOptions options = new JvmOptions(unit);
         Path java = findNextJava();
-        if (java != null && Files.isExecutable(java)) {
-            report(options.findRejection(java));
-        } else if (java != null && isUnusable(java.toString())) {
-            report("its unit sets JAVA_HOME to " + unit.get("JAVA_HOME") + ", where bin/java is missing or unreadable");
-        } else {
+        if (java == null || !(Files.isExecutable(java) || isUnusable(java.toString()))) {
             response.say("launch_skipped", "java");
         }
-        if (options.areIncomplete) {
+        if (new JvmOptions(unit).areIncomplete) {
             response.say("launch_skipped", "more_options");
         }
-        report(options.findHeapConflict());
-        report(options.findStrayWord());
-        List<String> variables = new ArrayList<>(options.variables);
-        variables.addAll(Arrays.asList(UnitEnvironment.READ_BY_JAVA));
-        for (String variable : variables) {
-            checkAgents(variable);
+        List<String> faults = findFaults(java, unit);
+        List<String> certainFaults = new ArrayList<>();
+        if (!faults.isEmpty() && !node.has("may_be_corrected")) {
+            // These remain even if the script replaces every variable that it exports.
+            certainFaults = findFaults(java, unit.without(name -> node.has("exports_" + name)));
+        }
+        for (String fault : certainFaults) {
+            response.sayReason("launch_broken", fault);
+        }
+        for (String fault : faults) {
+            if (!certainFaults.contains(fault)) {
+                response.sayReason("launch_doubt", fault);
+            }
         }
         checkGcLog();
     }
 
-    private void report(String reason) {
-        if (!reason.isEmpty()) {
-            response.sayReason(node.has("may_be_corrected") ? "launch_doubt" : "launch_broken", reason);
+    /** Return the reasons why a launch with these variables would fail. The Java is null if it is not known. */
+    private List<String> findFaults(Path java, UnitEnvironment environment) throws IOException, InterruptedException {
+        List<String> faults = new ArrayList<>();
+        JvmOptions options = new JvmOptions(environment);
+        if (java != null && Files.isExecutable(java)) {
+            faults.add(options.findRejection(java));
+        } else if (java != null && isUnusable(java.toString())) {
+            String home = environment.get("JAVA_HOME");
+            faults.add("its unit sets JAVA_HOME to " + home + ", where bin/java is missing or unreadable");
         }
+        faults.add(options.findHeapConflict());
+        faults.add(options.findStrayWord());
+        List<String> variables = new ArrayList<>(options.variables);
+        variables.addAll(Arrays.asList(UnitEnvironment.READ_BY_JAVA));
+        for (String variable : variables) {
+            for (String file : findUnusableAgentFiles(environment.words(variable))) {
+                faults.add(variable + " in its unit names the agent's file " + file + ", which is missing or unreadable");
+            }
+        }
+        faults.removeIf(String::isEmpty);
+        return faults;
     }
 
     /** Return the Java that the script will run, or null if that is not known. */
@@ -108,18 +127,20 @@ public final class LaunchCheck {
         return null;
     }
 
-    private void checkAgents(String variable) {
-        for (String word : unit.words(variable)) {
+    private List<String> findUnusableAgentFiles(List<String> words) {
+        List<String> files = new ArrayList<>();
+        for (String word : words) {
             Matcher agent = AGENT.matcher(word);
             if (!agent.matches()) {
                 continue;
             }
             for (String file : new String[] {agent.group(1), agent.group(2)}) {
                 if (file != null && isUnusable(file)) {
-                    report(variable + " in its unit names the agent's file " + file + ", which is missing or unreadable");
+                    files.add(file);
                 }
             }
         }
+        return files;
     }
 
     /** Return whether the next start certainly cannot read a file. */

@@ -5,6 +5,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
+import java.util.function.Predicate;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -61,6 +62,14 @@ final class UnitEnvironment {
             }
         }
         return names;
+    }
+
+    /** Return a copy without the variables whose names match. */
+    UnitEnvironment without(Predicate<String> isLeftOut) {
+        UnitEnvironment copy = new UnitEnvironment("");
+        copy.variables.putAll(variables);
+        copy.variables.keySet().removeIf(isLeftOut);
+        return copy;
     }
 
     boolean has(String name) {

@@ -24,8 +24,8 @@ OTHER_UNITS = {
 
 @pytest.fixture
 def check(tmp_path):
-    def run(lines, has_rebooted=""):
-        install_systemctl(tmp_path, {"kafka": lines, **OTHER_UNITS})
+    def run(lines, has_rebooted="", **systemd):
+        install_systemctl(tmp_path, {"kafka": lines, **OTHER_UNITS}, **systemd)
         script = f"{SCRIPT}{CONFIGURATION}has_rebooted={has_rebooted}\nanswer check_needs kafka\n"
         output = run_in_shell("sh", "sh -s", script, path=str(tmp_path))
         return judge_configuration(output, Configuration())
@@ -86,3 +86,11 @@ def test_path_that_another_unit_may_create_is_an_urgent_warning(check, lines):
 
 def test_path_may_yet_be_mounted_after_a_reboot(check):
     assert not check([NO_FILE], has_rebooted="yes").broken
+
+
+@pytest.mark.parametrize(
+    ("version", "required", "is_broken"),
+    [("219", "masked", False), ("219", "gone", True), ("229", "masked", True)],
+)
+def test_old_systemd_ignores_only_a_masked_service(check, version, required, is_broken):
+    assert bool(check([f"Requires={required}.service"], version=version).broken) is is_broken
