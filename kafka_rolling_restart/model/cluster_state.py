@@ -122,6 +122,8 @@ class ClusterState:
     blocking_broker_id: int | None = None
     in_grace: tuple[Partition, ...] = ()  # those of the ignored ones that --isr-grace covers
     unstable: frozenset[int] = frozenset()  # brokers that drop out too often for --isr-grace
+    # brokers whose replicas are offline because, according to a source, the broker is not running
+    unlisted: frozenset[int] = frozenset()
 
 
 class Replicas(NamedTuple):

@@ -47,6 +47,7 @@ class FinalState:
     fates: Mapping[Broker, Fate] = field(default_factory=dict)
     incomplete: tuple[Broker, ...] = ()  # a part of the plan was not done for these, maybe a task
     touched: bool = False  # this run stopped a broker, or ran a task for it
+    replaced: tuple[Broker, ...] = ()  # these run another process than the one that came back
 
     def having(self, *fates: Fate) -> list[Broker]:
         return [broker for broker, fate in self.fates.items() if fate in fates]

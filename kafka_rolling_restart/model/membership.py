@@ -1,7 +1,7 @@
 """What one source reports about a broker at one moment: the registry, its metrics, or its host."""
 
 from collections.abc import Hashable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 
 
@@ -21,6 +21,8 @@ class Membership:
     presence: Presence
     identity: Hashable | None = None  # of one process, if the source can distinguish processes
     description: str = ""  # the observation, as a clause of a sentence about the broker
+    # HOST:PORT that a member advertises for the listener that this run uses; only for messages
+    address: str = field(default="", compare=False)
 
     @property
     def is_present(self) -> bool:

@@ -6,10 +6,11 @@ from typing import Any
 
 from kafka_rolling_restart import __version__
 from kafka_rolling_restart.errors import ExitStatus
-from kafka_rolling_restart.model.broker import count_by_kind, counted, ranges
+from kafka_rolling_restart.model.broker import count_by_kind, ranges
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.inspection import Inspection
-from kafka_rolling_restart.model.verdict import Health, Problem, Reason, some
+from kafka_rolling_restart.model.offline_replicas import describe_offline_replicas
+from kafka_rolling_restart.model.verdict import Health, Problem, Reason
 from kafka_rolling_restart.text import masked_document, one_line
 
 VERSION = 1
@@ -70,12 +71,7 @@ def outcome_of(inspection: Inspection) -> Outcome:
 def warnings_of(inspection: Inspection) -> list[Problem]:
     warnings = list(inspection.warnings)
     for broker_id, partitions in inspection.offline_replicas.items():
-        replicas = counted(len(partitions), "offline replica")
-        text = (
-            f"broker {broker_id} is running, but has {replicas}: "
-            f"{some(', ', partitions, 'partitions')}. Check its log directories for a failed disk"
-        )
-        warnings.append(Problem(text, code="under-replicated"))
+        warnings.append(describe_offline_replicas(broker_id, partitions))
     return [*warnings, *inspection.harmed_topics]
 
 

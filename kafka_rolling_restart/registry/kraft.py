@@ -293,7 +293,8 @@ class Kraft(Brokers):
             return Membership(Presence.ABSENT, description=NO_MEMBER)
         if any(broker_id in (nodes.fenced or ()) for nodes in answers):
             return Membership(Presence.ABSENT, description="fenced by the controller")
-        return Membership(Presence.PRESENT, description=MEMBER)
+        address = self.advertised_address(broker_id)
+        return Membership(Presence.PRESENT, description=MEMBER, address=address)
 
     def _observe_without_quorum(self, ids: Collection[int], limit: float) -> dict[int, Membership]:
         """Return who is in the cluster if no broker knows the quorum. One of the controllers has

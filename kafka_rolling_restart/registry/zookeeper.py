@@ -239,7 +239,12 @@ class ZooKeeper:
 
     def _observation(self, broker_id: int, node: tuple[bytes, Any] | None) -> Membership:
         if node is not None:
-            return Membership(Presence.PRESENT, node[1].czxid, "registered in /brokers/ids")
+            return Membership(
+                Presence.PRESENT,
+                identity=node[1].czxid,
+                description="registered in /brokers/ids",
+                address=self._kafka.advertised_address(broker_id),
+            )
         if self._is_migrating and self._kafka.serving([broker_id], PING_S)[broker_id].is_kraft:
             text = (
                 "not registered in /brokers/ids, but it is running in KRaft mode: from now on, "

@@ -77,6 +77,8 @@ class BrokerRestart:
         self.status = NodeStatus()
         self.is_cancelled = False
         self._new_jvms: set[Hashable] = set()  # each new process that a reading has shown
+        self._new_address_since: float | None = None
+        self._has_reported_new_address = False
 
     def raise_if_cancelled(self) -> None:
         if self.is_cancelled:
@@ -123,6 +125,18 @@ class BrokerRestart:
         # a process may exit before its metrics are up, and the host may not show it
         processes = max(len(self._new_jvms), len(self.observer.process.launched))
         return processes - len(self.commands.starts) > 1 or is_crash_loop(evidence)
+
+    @property
+    def address_problem(self) -> str:
+        """That the node has rejoined at an address where it does not respond, or ""."""
+        evidence = self.status.evidence
+        return messages.describe_new_address(evidence, self.before) if evidence else ""
+
+    @property
+    def restart_by_hand(self) -> str:
+        """How an operator restarts the node. A stop alone would not last: the guard undoes it."""
+        host = self.host
+        return f"run `{host.stop_by_hand}`, and once its process has exited, `{host.start_by_hand}`"
 
     def begin(self) -> None:
         """Start the deadline: the stop command is about to be sent, or has been."""
@@ -189,10 +203,23 @@ class BrokerRestart:
     def report_waiting(self, evidence: RestartEvidence, what: str, reported_at: float) -> float:
         """Say once a minute what this run is still waiting for. Return when that was last said."""
         now = self.clock.now()
+        self._report_new_address(now)
         if now - reported_at < self.limits.report_every:
             return reported_at
         self.events.say(f"still waiting until {what}, {self.describe(evidence).since}: {evidence}")
         return now
+
+    def _report_new_address(self, now: float) -> None:
+        """Warn once, after a grace period: a broker registers shortly before it serves."""
+        if not self.address_problem or self._has_reported_new_address:
+            self._new_address_since = None
+            return
+        if self._new_address_since is None:
+            self._new_address_since = now
+        if now - self._new_address_since >= self.limits.grace:
+            self._has_reported_new_address = True
+            advice = f". {messages.CORRECT_LISTENERS}. Then restart it: {self.restart_by_hand}"
+            self.events.warn(self.address_problem, code="not-serving", then=advice, is_urgent=True)
 
     def describe(self, evidence: RestartEvidence) -> messages.FailureContext:
         return messages.FailureContext(

@@ -47,11 +47,13 @@ class Limits:
 
 class BrokerEvents(Protocol):
     """Receives the events of one restart: expected steps, problems, and each change in the progress
-    of its log recovery. ``then`` is what this run will do about a problem, if it does not end."""
+    of its log recovery. ``then`` says what happens next. It is not kept in the node's record."""
 
     def say(self, text: str) -> None: ...
 
-    def warn(self, text: str, *, code: str = "", then: str = "") -> None: ...
+    def warn(
+        self, text: str, *, code: str = "", then: str = "", is_urgent: bool = False
+    ) -> None: ...
 
     def recovers(self, logs: LogRecovery | None) -> None: ...
 

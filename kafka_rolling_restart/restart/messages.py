@@ -16,6 +16,11 @@ from kafka_rolling_restart.restart.observe.evidence import (
     is_down,
 )
 
+CORRECT_LISTENERS = (
+    "Do not wait: once it leads partitions, writes may time out. First correct the listeners in "
+    "its properties file, and in those of the remaining brokers"
+)
+
 
 @dataclass(frozen=True)
 class FailureContext:
@@ -134,6 +139,14 @@ def did_not_come(
             "Check its log and configuration. After the fix, start it only if its service manager "
             "does not"
         )
+    elif new_address := describe_new_address(evidence, context.before):
+        # Its log and the start command would only distract: the broker has started without error.
+        text = (
+            f"{context.broker} is not back, {context.since}: it {new_address}. "
+            f"{CORRECT_LISTENERS}. Then restart it with the commands in the warning above. If the "
+            "new address is intended, make it reachable from this machine instead"
+        )
+        return BrokerDown(text, code="broker-still-starting", node_ids=[context.broker.id])
     elif runs:
         code = "broker-still-starting"
         state = "is not back, but its new JVM is running"
@@ -162,6 +175,19 @@ def did_not_come(
         advice = f"{_last_start(start, start_runs_s)}{_what_to_do(context, start)}"
     text = f"{context.broker} {state}, {context.since}: {evidence}.{context.log} {advice}"
     return BrokerDown(text, code=code, node_ids=[context.broker.id])
+
+
+def describe_new_address(evidence: RestartEvidence, before: StateBeforeStop) -> str:
+    """Describe a broker that has rejoined at another address and does not respond there, or return
+    "". The text follows the name of the broker."""
+    old = before.registration.address
+    new = evidence.registry.address
+    if not old or not new or old == new or not has_new_process(evidence, before):
+        return ""
+    reading = evidence.reading
+    if reading.shows_metrics or reading.is_running:  # metrics come from another port
+        return ""
+    return f"now advertises {new} instead of {old}, and does not respond there"
 
 
 def describe_output(start: Command) -> str:

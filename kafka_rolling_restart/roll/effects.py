@@ -10,10 +10,11 @@ from kafka_rolling_restart.model.broker import (
     counted,
 )
 from kafka_rolling_restart.model.changes import RunningSettings
-from kafka_rolling_restart.model.cluster_state import Placement, Quorum
+from kafka_rolling_restart.model.cluster_state import ClusterState, Placement, Quorum
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.roll import pauses
+from kafka_rolling_restart.roll.failed_disks import warn_of_failed_disks
 from kafka_rolling_restart.roll.plan import describe_batches, plan_batches
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.throttles import describe_leftover_throttles
@@ -47,8 +48,10 @@ def report_effects(
 ) -> tuple[list[Problem], int]:
     """Report the effect of the restarts on topics, and the expected batches. Return the problems
     and the number of batches."""
-    if problem := _partitions_problem(readings, roll.watch):
+    state = roll.watch.read_state()
+    if problem := _partitions_problem(readings, state):
         return [problem], 0
+    warn_of_failed_disks(roll, state)
     if not roll.plan:
         return [], 0
     placement = read_placement(roll.watch)
@@ -159,13 +162,12 @@ def _report_batches(roll: Roll, expected: PredictedBatches) -> None:
 
 
 def _partitions_problem(
-    readings: Mapping[int, MetricsReading], watch: ClusterWatch
+    readings: Mapping[int, MetricsReading], state: ClusterState | None
 ) -> Problem | None:
     """Return a problem if nothing would show the state of the partitions.
 
     Without this check, a missing permission would keep the run waiting for a healthy cluster.
     """
-    state = watch.read_state()
     if state is not None and state.is_denied:
         return Problem(state.unknown, code="kafka-access-denied")
     metrics = [reading.metrics for reading in readings.values() if reading.metrics is not None]

@@ -66,9 +66,6 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     try:
         if isinstance(ended_by, (BrokerDown, Interrupted)):
             ended_by = _check_restarting(roll, ended_by)
-        are_all_back = not (roll.restarting or roll.data_losses or isinstance(ended_by, BrokerDown))
-        if are_all_back and not isinstance(ended_by, Interrupted):
-            _dismiss_remaining_guards(roll)
     except Exception as error:  # the run still says what ended it
         roll.report.traceback(error)
     if roll.data_losses:  # nothing is more urgent, and other advice may be to start the broker
@@ -77,6 +74,11 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
         store_losses(roll)
         ended_by = data_loss_error(roll, list(roll.data_losses))
     final = _check_at_end(roll, ended_by)
+    try:  # after the final check, because a broker that is down again needs its guard
+        if not final.may_be_down and not isinstance(ended_by, (BrokerDown, Interrupted)):
+            _dismiss_remaining_guards(roll, final)
+    except Exception as error:  # the run still says what ended it
+        roll.report.traceback(error)
     outcome = conclude(ended_by, final, roll.hosts, roll.command_for)
     try:
         _summarize(roll, final, outcome)
@@ -179,11 +181,15 @@ def _warn_of_nodes_to_start(
         line = roll.hosts[broker.id].start_by_hand
         text = f"has a new process: wait until it is back. If that process exits, run: `{line}`"
         code = "broker-still-starting"
-        if roll.restarts[broker.id].keeps_exiting:
+        restart = roll.restarts[broker.id]
+        if restart.keeps_exiting:
             text = f"keeps exiting: fix the cause. If it then has no process, run: `{line}`"
             code = "crash-loop"
+        elif restart.address_problem:
+            text = f"{restart.address_problem}. Correct its listeners, then "
+            text += restart.restart_by_hand
         if roll.tasks.post_stop:
-            text += ". Check now that the tasks have left its properties file complete"
+            text += ". Check now that its properties file is still complete"
         if broker.id in roll.offsets_before_stop:
             text += ". Check now that its log directory has its data, because this run cannot"
         roll.report.warn(text, roll.label(broker), code=code)
@@ -262,16 +268,17 @@ def _record_late_returns(
     return back
 
 
-def _dismiss_remaining_guards(roll: Roll) -> None:
+def _dismiss_remaining_guards(roll: Roll, final: FinalState) -> None:
     """Disarm the guards that have lost their connection to this run, although their nodes are back.
-    They would undo an operator's next stop."""
+    They would undo an operator's next stop. A node whose process was replaced again keeps its
+    guard, because it may be between two crashes."""
 
     def dismiss(host: Host) -> None:
         with suppress(SshError), closing(host):
             if not host.guard.rest():
                 host.prepare()  # the new guard ends its predecessor, and is disarmed
 
-    hosts = {node: roll.hosts[node.id] for node in roll.done}
+    hosts = {node: roll.hosts[node.id] for node in roll.done if node not in final.replaced}
     calls = {
         node: partial(dismiss, host) for node, host in hosts.items() if host.guard.may_be_armed
     }
@@ -336,7 +343,7 @@ def _check_at_end(roll: Roll, ended_by: EndedBy) -> FinalState:
         roll.update_progress(health=None, reasons=())
     records = roll.progress.records
     fates = {record.broker: _fate(roll, record, missing, ended_by) for record in records}
-    final = FinalState(fates, tuple(roll.progress.left), roll.touched)
+    final = FinalState(fates, tuple(roll.progress.left), roll.touched, missing.replaced)
     _mark_unhealthy(roll, final.may_be_down)
     gone = final.having(Fate.GONE_AGAIN, Fate.REFUSES, Fate.REPLACED)
     for broker in gone:

@@ -107,7 +107,9 @@ def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
             "--no-configuration-check if you are emptying the brokers on purpose"
         )
     elif roll.tasks.post_stop:
-        sentences.append("Before you resume the roll, make your tasks keep the properties file")
+        sentences.append(
+            "Before you resume the roll, make your task or command keep the properties file"
+        )
     if not roll.marker.is_stored:
         sentences.append(
             "This could not be recorded in the cluster, so disable any automatic retry"

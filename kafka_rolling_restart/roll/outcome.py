@@ -39,9 +39,9 @@ ADVICE = {
         "{} may be DOWN: stopped by this run, and not started yet. Run its command below now",
     ),
     Fate.IN_TASKS: Advice(
-        "{} may be DOWN: stopped by this run, and the post-stop tasks did not finish. Check that "
-        "no task command (such as apt-get) is still running on the host, and that the properties "
-        "file is complete. Then run its command below",
+        "{} may be DOWN: stopped by this run, and the post-stop tasks or commands did not finish. "
+        "Check that no command (such as apt-get) is still running on the host, and that the "
+        "properties file is complete. Then run its command below",
     ),
     Fate.EXITING: Advice(
         "{} may be DOWN: stopped by this run, but the old process may still be running. Wait until "
@@ -224,7 +224,7 @@ def _state_after_signal(final: FinalState) -> str:
     if not final.touched:
         return "; no broker was touched"
     if not final.having(Fate.RESTARTED):
-        return "; no broker was stopped, but tasks were run"
+        return "; no broker was stopped, but tasks or commands were run"
     if final.incomplete:
         return "; every broker that was stopped is back"
     return (

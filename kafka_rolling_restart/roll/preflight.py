@@ -21,6 +21,7 @@ from kafka_rolling_restart.model.broker import (
 )
 from kafka_rolling_restart.model.cluster_state import Quorum
 from kafka_rolling_restart.model.fate import Outcome
+from kafka_rolling_restart.model.offline_replicas import find_offline_replicas
 from kafka_rolling_restart.model.verdict import Health, Problem
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.roll import clients, lockouts, plan
@@ -28,6 +29,7 @@ from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from kafka_rolling_restart.roll.certificates import report_earliest_expiry, with_certificates
 from kafka_rolling_restart.roll.changes import report_changes, with_changes
 from kafka_rolling_restart.roll.effects import NO_CONNECTION, report_effects
+from kafka_rolling_restart.roll.failed_disks import describe_failed_disks
 from kafka_rolling_restart.roll.findings import (
     Finding,
     describe_unchecked,
@@ -221,7 +223,7 @@ def leave_out_younger(roll: Roll, readings: Mapping[int, MetricsReading]) -> Non
         f"{', '.join(ranges(node.id for node in younger))}"
     )
     if roll.tasks.any:
-        text += ". Their tasks are skipped too. If you need them, remove --started-before"
+        text += ". Their tasks and commands are skipped too. To run them, remove --started-before"
     roll.report.say(text)
     roll.choose([node for node in roll.plan if node not in younger])
 
@@ -243,7 +245,9 @@ def leave_out_unchanged(roll: Roll, changes: Mapping[int, FileChange | None]) ->
     for line, about, brief in list_problems(roll.brokers, reasons):
         roll.report.say(line.text, about, brief=brief)
     if unchanged and roll.tasks.any:
-        roll.report.say("no tasks are run for nodes whose files did not change (--if-newer)")
+        roll.report.say(
+            "no tasks or commands are run for nodes whose files did not change (--if-newer)"
+        )
     if unchanged:
         roll.choose([node for node in roll.plan if node not in unchanged])
 
@@ -395,19 +399,23 @@ def check_dry_run(roll: Roll, lock_holder: str) -> Outcome:
     roll.watch.treat_lagging_broker_as_stuck()  # a real run would wait, and then continue
     verdict = check(roll)
     if verdict.health is not Health.HEALTHY:
-        text = (
-            f"dry run: {verdict.state}: {verdict.why}. Nothing was touched.{verdict.how_to_accept}"
-        )
+        text = f"dry run: {verdict.state}: {verdict.why}"
+        if failed_disks := describe_failed_disks(roll.watch.last_state):
+            text += f". {failed_disks}"
+        text += f". Nothing was touched.{verdict.how_to_accept}"
         raise Refused(text, code="cluster-not-healthy")
+    state = verdict.state
+    if (stuck_id := roll.watch.blocking_broker_id) is not None:
+        state = f"the cluster is waiting only for broker {stuck_id}"
+        if stuck_id in find_offline_replicas(roll.watch.last_state):
+            state += ", which has offline replicas (check it for a failed disk)"
     if held := lockouts.describe_dry_run(roll):
-        line = f"dry run: the cluster is healthy, but {held}; nothing was touched"
+        line = f"dry run: {state}, but {held}; nothing was touched"
     elif roll.plan:
         line = (
-            f"dry run: the cluster is healthy, and {count_by_kind(roll.plan)} would be restarted; "
+            f"dry run: {state}, and {count_by_kind(roll.plan)} would be restarted; "
             "nothing was touched. To restart, run the same command without --dry-run"
         )
     else:
-        line = (
-            "dry run: the cluster is healthy, and no broker would be restarted; nothing was touched"
-        )
+        line = f"dry run: {state}, and no broker would be restarted; nothing was touched"
     return Outcome(ExitStatus.DONE, line, code="dry-run-passed")

@@ -373,11 +373,11 @@ class RollEvents:
         self._roll.report.step(text, self._label)
         self._roll.set_detail(self._broker, text)
 
-    def warn(self, text: str, *, code: str = "", then: str = "") -> None:
+    def warn(self, text: str, *, code: str = "", then: str = "", is_urgent: bool = False) -> None:
         if code == COMMAND_WARNED:
             self._roll.warn_once(text, self._label, code=code)
             return
-        self._roll.report.warn(text + then, self._label, code=code)
+        self._roll.report.warn(text + then, self._label, code=code, is_urgent=is_urgent)
         if self._broker in self._roll.restarting:
             self._roll.update_record(self._broker, problem=text)
         # the live area does not repeat the warning, which is right above it

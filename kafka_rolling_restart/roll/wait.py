@@ -14,6 +14,7 @@ from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Health, Verdict, some
 from kafka_rolling_restart.roll import open_checks
 from kafka_rolling_restart.roll.clients import STALLED, ClientChecks
+from kafka_rolling_restart.roll.failed_disks import describe_failed_disks, warn_of_failed_disks
 from kafka_rolling_restart.roll.leaders import (
     WITHOUT_ELECTIONS,
     Elected,
@@ -51,6 +52,8 @@ def check(roll: Roll, postponed: Collection[int] = ()) -> Verdict:
     that is new."""
     watch = roll.watch
     verdict = watch.check(_position(roll, postponed))
+    if watch.blocking_broker_id is not None:  # its disk may have failed since the plan
+        warn_of_failed_disks(roll, watch.last_state)
     if watch.ignored_partitions:
         roll.warn_once(watch.ignored_partitions, code="out-of-sync-accepted")
     return verdict
@@ -121,10 +124,11 @@ def wait_for_health(
     except NeverHealthy as error:
         limit = f"{roll.rule.limit:g} s (--unhealthy-time-limit)"
         text = f"the cluster was not healthy for {limit}: {error}"
+        failed_disks = describe_failed_disks(roll.watch.last_state)
         if clients and (advice := clients.advice()):
-            raise EndedEarly(f"{text}. {advice}", code=STALLED) from error
+            raise EndedEarly(_join(text, failed_disks, advice), code=STALLED) from error
         had_blips = roll.blips.count - earlier_blips >= FREQUENT
-        on_lag = _advice_on_lag(roll, catch_up, error.was_cut_short)
+        on_lag = failed_disks or _advice_on_lag(roll, catch_up, error.was_cut_short)
         raise _never_healthy(roll, text, verdicts, had_blips, on_lag) from error
     if not open_checks.close(roll):  # the cluster is unhealthy for as long as a loss is suspected
         wait_for_health(roll, rule, postponed, before_streak, will_be_repeated)
@@ -340,5 +344,5 @@ def elect_leaders(roll: Roll, brokers: Sequence[Broker]) -> Elected:
 def require_complete(roll: Roll) -> None:
     """Ensure that nothing of the plan remains to be done. Raises `EndedEarly`."""
     if remaining := roll.progress.left:
-        text = "tasks were skipped for brokers restarted outside this run"
+        text = "tasks or commands were skipped for brokers restarted outside this run"
         raise EndedEarly(f"{text}: {names(remaining)}", code="tasks-not-run")

@@ -346,7 +346,7 @@ def test_unstopped_broker_whose_pre_stop_tasks_ran_is_reported() -> None:
 
     world.run()
 
-    assert "pre-stop tasks have run: broker 1 (n1)" in world.ending.message
+    assert "pre-stop tasks or commands have run: broker 1 (n1)" in world.ending.message
 
 
 def test_failed_pre_stop_task_lists_no_other_broker_in_a_sequential_roll() -> None:

@@ -5,7 +5,7 @@ is a function of time, so it is only computed when the tool reads the cluster.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from random import Random
 from typing import TYPE_CHECKING
@@ -58,6 +58,12 @@ class BackgroundPartition:
     def as_partition(self, in_sync: frozenset[int]) -> Partition:
         isr = self.isr(in_sync)
         return Partition(self.topic, 0, self.assigned, isr, isr[0] if isr else None)
+
+
+@dataclass(frozen=True)
+class PartitionOnFailedDisk(BackgroundPartition):
+    def as_partition(self, in_sync):
+        return replace(super().as_partition(in_sync), offline_replicas=self.out_of_sync)
 
 
 @lru_cache(4096)

@@ -271,7 +271,7 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
                 fenced = frozenset(listed_ids - snapshot.members)
             world = self._world
             brokers = {
-                node_id: _broker(node_id, world.name_of(node_id), world.racks)
+                node_id: _broker(node_id, world.advertised_host_of(node_id), world.racks)
                 for node_id in listed_ids
             }
             return Nodes("simulated", brokers, fenced)
@@ -433,6 +433,8 @@ def _broker(node_id: int, host: str, racks: int) -> Broker:
 
 
 def _listens(node: Server, address: Address) -> bool:
+    if address[0] == "localhost":
+        return False
     return node.has_open_port if address[1] < CONTROLLER_PORT_BASE else node.jvm.is_responding
 
 

@@ -136,6 +136,7 @@ class BrokerBehaviour(CompactRepr):
     start_is_restart: bool = False
     # The systemd unit stays active after the process exits on its own, so a start does nothing.
     unit_remains_active: bool = False
+    new_advertised_host: str = ""  # after its restart; the tool cannot reach it at `localhost`
 
 
 ZOOKEEPER = "zookeeper"

@@ -364,6 +364,12 @@ class World(StrictAttributes):
         """Return the ID of "topic", which changes if the topic is deleted and created again."""
         return "original"
 
+    def advertised_host_of(self, node_id: int) -> str:
+        server = self.servers[node_id - 1]
+        if server.behaviour.new_advertised_host and len(server.jvms) > 1:
+            return server.behaviour.new_advertised_host
+        return self.name_of(node_id)
+
     def name_of(self, node_id: int) -> str:
         """Return the host name under which the cluster knows a node."""
         shares_first_host = (

@@ -95,7 +95,7 @@ class Ensemble(StrictAttributes):
             raise NoNodeError
         protocol = "PLAINTEXT" if self._world.schedule.has_usable_listener else "SASL_SSL"
         data = _registration_data(
-            self._world.name_of(broker_id), protocol, BROKER_PORT_BASE + broker_id
+            self._world.advertised_host_of(broker_id), protocol, BROKER_PORT_BASE + broker_id
         )
         return data, SimpleNamespace(czxid=czxid)
 

@@ -149,6 +149,9 @@ class Fleet:
         options = ("--bootstrap-server", self.bootstrap, *QUICK_CHECKS, *arguments)
         return self.launch(*options, env=env).finish(RUN_TIMEOUT)
 
+    def health(self) -> CompletedRun:
+        return self.launch("--bootstrap-server", self.bootstrap, "--health").finish(RUN_TIMEOUT)
+
     def port_monitor(self) -> PortMonitor:
         ports = {node.id: (address_of(node.id), KAFKA_PORT) for node in self.brokers}
         return PortMonitor(ports)

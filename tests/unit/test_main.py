@@ -475,7 +475,7 @@ OUTCOME_CASES = {
         broker_state="in hand",
         start_count=0,
         commands=(START_COMMAND,),
-        message="the post-stop tasks did not finish",
+        message="the post-stop tasks or commands did not finish",
     ),
     "two signals during the start": OutcomeCase(
         behaviour=BrokerBehaviour(start_attempts=(CommandBehaviour(effect_after_s=40.0),)),
@@ -1047,7 +1047,7 @@ def test_long_running_task_is_reported_periodically(world: SingleRestartWorld) -
 
     lines = [line for line in world.console.lines if "has been running for 600 s" in line]
     pre_stop_line, post_stop_line, post_start_line = lines
-    warning = "the broker stays down until this task finishes"
+    warning = "the broker stays down until this step finishes"
     assert warning not in pre_stop_line
     assert warning in post_stop_line
     assert warning not in post_start_line

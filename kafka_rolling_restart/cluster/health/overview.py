@@ -12,8 +12,9 @@ from kafka_rolling_restart.cluster.health.checker import Checker
 from kafka_rolling_restart.cluster.watch import ClusterWatch, RollPosition
 from kafka_rolling_restart.errors import RegistryUnavailable, UsageError
 from kafka_rolling_restart.model.broker import Broker, ranges
-from kafka_rolling_restart.model.cluster_state import ClusterState, Placement
+from kafka_rolling_restart.model.cluster_state import Placement
 from kafka_rolling_restart.model.inspection import Inspection
+from kafka_rolling_restart.model.offline_replicas import find_offline_replicas
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
 from kafka_rolling_restart.rules.availability import topic_impact, why_impact_is_unknown
 
@@ -56,7 +57,7 @@ def inspect(checker: Checker, verdict: Verdict, ids: Sequence[int], clock: Clock
         under_replicated=snapshot.under_replicated,
         under_min_isr=placement and _count_under_min_isr(placement),
         offline=snapshot.offline,
-        offline_replicas=_offline_replicas(state, down) if state else {},
+        offline_replicas=find_offline_replicas(state, down),
         reassigning=state.reassigned if state else None,
         lock_holder=answers.get("lock"),
     )
@@ -91,16 +92,6 @@ def _waits_only_for(ids: Sequence[int], verdict: Verdict, watch: ClusterWatch) -
     watch.treat_lagging_broker_as_stuck()
     as_if_next = watch.check(RollPosition(pending=tuple(ids)))
     return as_if_next.health is Health.HEALTHY and watch.blocking_broker_id == ids[0]
-
-
-def _offline_replicas(state: ClusterState, down: frozenset[int]) -> dict[int, list[str]]:
-    """Return the partitions with an offline replica on a running broker, by that broker."""
-    by_broker: dict[int, list[str]] = {}
-    for partition in dict.fromkeys([*state.under_replicated, *state.offline, *state.ignored]):
-        for broker_id in partition.offline_replicas:
-            if broker_id not in down:
-                by_broker.setdefault(broker_id, []).append(str(partition))
-    return dict(sorted(by_broker.items()))
 
 
 def _read_all(calls: Mapping[str, Callable[[], Any]], limit: float, clock: Clock) -> dict[str, Any]:

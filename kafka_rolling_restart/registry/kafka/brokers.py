@@ -78,6 +78,10 @@ class Brokers:
         """Return whether each listener answers within ``timeout`` s, plus the network's share."""
         return self.client.serves(addresses, timeout + PING_TRIPS * self.client.round_trip_s)
 
+    def advertised_address(self, broker_id: int) -> str:
+        """Return the HOST:PORT that a broker was last seen to advertise, or ""."""
+        return joined(self.addresses[broker_id]) if broker_id in self.addresses else ""
+
     # Whom to ask
 
     def others(
@@ -211,6 +215,7 @@ class Brokers:
             partitions=max(answer.partitions for answer in answers),
             under_replicated=tuple(behind),
             offline=_union(answer.offline for answer in answers),
+            unlisted=frozenset(chain.from_iterable(answer.unlisted for answer in answers)),
             loading=tuple(sorted(loading)),
             loading_reasons=tuple(loading.items()),
             unknown=_first_unknown(answers),

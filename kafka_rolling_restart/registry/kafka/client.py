@@ -120,6 +120,8 @@ class Metadata:
     coordinators: frozenset[int] = frozenset()  # the brokers that coordinate consumer groups
     # for each of the ``preferred`` brokers that is the preferred leader of any partition
     leadership: Mapping[int, Leadership] = field(default_factory=dict)
+    # the brokers that have offline replicas, and that the response does not list as running
+    unlisted: frozenset[int] = frozenset()
 
 
 class Reassignment(NamedTuple):
@@ -299,6 +301,11 @@ class KafkaClient:
                         and partition.replica_nodes[0] != partition.leader_id
                     ):
                         led_by_others.append(_partition(topic.name, partition))
+            with_offline_replicas = frozenset(
+                broker_id
+                for partition in (*under_replicated, *offline)
+                for broker_id in partition.offline_replicas
+            )
             placed = answer.topics if with_placement else ()
             return Metadata(
                 partitions=sum(len(topic.partitions) for topic in answer.topics),
@@ -311,6 +318,7 @@ class KafkaClient:
                 release=session.release,
                 coordinators=frozenset(coordinators),
                 leadership=_leadership(answer.topics, preferred) if preferred else {},
+                unlisted=with_offline_replicas - {broker.node_id for broker in answer.brokers},
             )
 
     def replicas(

@@ -169,8 +169,8 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker, rejoin: RejoinCheck) ->
         return None
     if not roll.hosts[broker.id].guard.allow_tasks(roll.settings.task_timeout):
         text = (
-            f"{broker} may have started before its post-stop tasks: the guard on its host, which "
-            "starts it if this run dies, does not respond"
+            f"{broker} may have started before its post-stop tasks or commands: the guard on its "
+            "host, which starts it if this run dies, does not respond"
         )
         return _to_investigate(roll, broker, text, "no-guard")
 
@@ -192,8 +192,8 @@ def _run_tasks_while_stopped(roll: Roll, broker: Broker, rejoin: RejoinCheck) ->
     if not failure:
         return None
     text = (
-        f"{failure}. The broker is back, but this task did not complete. Fix the cause, then run "
-        "the command below: it stops the broker again, and repeats the task. Do not run the task "
+        f"{failure}. The broker is back, but this step did not complete. Fix the cause, then run "
+        "the command below: it stops the broker again, and repeats the step. Do not run the step "
         "by hand"
     )
     return ReasonToEnd(text, code="task-failed", brief=brief)
@@ -221,7 +221,8 @@ def _runs_already(roll: Roll, restart: BrokerRestart) -> bool:
 def _started_by_others(roll: Roll, restart: BrokerRestart) -> ReasonToEnd | None:
     if not roll.tasks.post_stop or not restart.is_older_than_start():
         return None
-    text = f"{restart.broker} was started outside this run while its post-stop tasks were running"
+    text = f"{restart.broker} was started outside this run while its post-stop tasks or "
+    text += "commands were running"
     if all(isinstance(task, CommandOnHost) for task in roll.tasks.post_stop):
         host = restart.host
         running = host.find_process().version
@@ -254,7 +255,7 @@ def _missing_metrics(roll: Roll, restart: BrokerRestart) -> ReasonToEnd | None:
 def _to_investigate(roll: Roll, broker: Broker, reason: str, code: str) -> ReasonToEnd:
     text = f"{reason}. Since then, the broker has come back. Find the cause before you continue"
     if roll.tasks.post_stop:
-        text += ": the command below stops it again for its post-stop tasks"
+        text += ": the command below stops it again for its post-stop tasks or commands"
     return ReasonToEnd(text, code, reason.removeprefix(f"{broker} "))
 
 

@@ -33,7 +33,7 @@ MOMENTS = {BEFORE_STOP: "before a node is stopped", AFTER_START: "once a node is
 # How the message about a failed task describes the broker. The reason follows.
 IF_FAILED = {
     Step.PRE_STOP: "was not stopped:",
-    Step.POST_STOP: "was restarted, but its post-stop tasks did not complete:",
+    Step.POST_STOP: "was restarted, but its post-stop tasks or commands did not complete:",
     Step.POST_START: "was restarted and is back, but",
 }
 
@@ -83,7 +83,8 @@ def run_pre_stop_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
             if not others:
                 raise
             text = (
-                f"{error}. Also not stopped, though their pre-stop tasks have run: {names(others)}"
+                f"{error}. Also not stopped, though their pre-stop tasks or commands have run: "
+                f"{names(others)}"
             )
             raise EndedEarly(text, code=error.code) from error
         roll.watch.invalidate_health()
@@ -169,7 +170,7 @@ def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> 
     every = REMINDER_S
     report = roll.report.say
     if step is Step.POST_STOP:
-        until = "; the broker stays down until this task finishes"
+        until = "; the broker stays down until this step finishes"
         every = REMINDER_IF_DOWN_S
         report = partial(roll.report.warn, code="post-stop-tasks-slow")
     run: Callable[[Roll, Step, Broker, Any], None]
@@ -224,7 +225,7 @@ def _require_down(roll: Roll, broker: Broker) -> None:
     """Raise `CommandFailed` if a broker runs before its last post-stop task has begun."""
     if runs_again(roll, broker):
         raise CommandFailed(
-            "the broker is running again, so this was skipped. If the previous task reboots the "
+            "the broker is running again, so this was skipped. If the previous step reboots the "
             "host, run it last"
         )
 

@@ -183,7 +183,7 @@ def _without_restarted(
             continue
         roll.watch.record_new_jvm(broker.id, jvm)
         has_tasks = roll.tasks.any
-        problem = "its tasks were not completed" if has_tasks else ""
+        problem = "its tasks or commands were not completed" if has_tasks else ""
         roll.update_record(
             broker, state=State.SKIPPED, new=jvm, complete=not has_tasks, problem=problem
         )

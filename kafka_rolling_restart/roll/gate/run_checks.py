@@ -136,7 +136,7 @@ GATE_CHECKS: tuple[GateCheck[Round], ...] = (
     ),
     GateCheck(
         check_health,
-        "A health check has passed in the last 20 s, and no task has run since.",
+        "A health check has passed in the last 20 s, and no task or command has run since.",
         max_age_s=40,
         skipped_by_controller="the cluster is not healthy while the others are down",
         may_wait_for_streak=True,

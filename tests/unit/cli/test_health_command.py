@@ -22,7 +22,7 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.simulation.background_load import BackgroundPartition
+from tests.simulation.background_load import BackgroundPartition, PartitionOnFailedDisk
 from tests.simulation.kraft import Registry
 from tests.simulation.schedule import KRAFT, ZOOKEEPER, BrokerBehaviour, Schedule
 from tests.simulation.world import World
@@ -410,12 +410,6 @@ def test_no_stop_is_allowed_if_the_lock_cannot_be_read() -> None:
 class LeaderlessPartition(BackgroundPartition):
     def isr(self, in_sync):
         return ()
-
-
-@dataclass(frozen=True)
-class PartitionOnFailedDisk(BackgroundPartition):
-    def as_partition(self, in_sync):
-        return replace(super().as_partition(in_sync), offline_replicas=self.out_of_sync)
 
 
 def world_with_partitions(partitions_at, registry=KRAFT):

@@ -240,7 +240,7 @@ def test_a_node_without_a_change_is_taken_out_of_the_plan(
     leave_out_unchanged(world.roll, {1: change})
 
     assert [broker.id for broker in world.roll.plan] == ([] if is_left_out else [1])
-    assert ("no tasks are run for" in world.output) is is_left_out
+    assert ("no tasks or commands are run for" in world.output) is is_left_out
 
 
 def test_node_started_after_started_before_is_left_out() -> None:

@@ -11,6 +11,7 @@ from kafka_rolling_restart.errors import Refused, RegistryDenied, RegistryUnavai
 from kafka_rolling_restart.model.broker import COMBINED, CONTROLLER, UNKNOWN_CONTROLLER, Broker
 from kafka_rolling_restart.model.cluster_state import Partition, Replicas, Topic
 from kafka_rolling_restart.model.membership import ListenerStatus, Presence
+from kafka_rolling_restart.model.offline_replicas import find_offline_replicas
 from kafka_rolling_restart.registry.base import Address, joined
 from kafka_rolling_restart.registry.kafka.client import KafkaClient, Metadata, Reassignment
 from kafka_rolling_restart.registry.kraft import CATCH_UP_S, Kraft
@@ -1029,3 +1030,15 @@ def test_restarted_brokers_regain_preferred_leadership(kafka: FakeCluster) -> No
     kafka.set_state(errors={"ElectLeaders": "CLUSTER_AUTHORIZATION_FAILED"})
     with pytest.raises(RegistryDenied, match="--operation Alter --cluster"):
         registry.elect_preferred(brokers=[], timeout=5.0)
+
+
+def test_offline_replica_is_a_failed_disk_only_on_a_listed_broker(kafka: FakeCluster) -> None:
+    """Brokers 8 and 9 are down, so the Metadata response does not list them."""
+    replicated = FakePartition(replicas=(1, 3, 9), isr=(1,), leader=1, offline=(3, 9))
+    single = FakePartition(replicas=(8,), isr=(8,), leader=-1, offline=(8,))
+    kafka.set_state(topics={"orders": (replicated, single)})
+
+    state = connect_registry(kafka).state()
+
+    assert find_offline_replicas(state) == {3: ["orders-0"]}
+    assert find_offline_replicas(state, down=[3]) == {}

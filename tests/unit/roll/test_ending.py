@@ -325,3 +325,21 @@ def test_disconnected_guard_is_disarmed_only_under_the_lock(is_lock_stolen: bool
     world = World(Schedule(brokers=(HEALTHY_BROKER,) * 3, plan_size=1, faults=tuple(faults)))
 
     assert world.run().guarded == ({1} if is_lock_stolen else set())
+
+
+@pytest.mark.parametrize(
+    ("limit_s", "exit_code"),
+    [(20, 4), (30, 5), (60, 4)],
+    ids=["up between two crashes", "down at the final check", "started by its guard meanwhile"],
+)
+def test_broker_that_keeps_crashing_keeps_its_disconnected_guard(limit_s, exit_code) -> None:
+    brokers = (BrokerBehaviour(crashes_after_s=(12.0,) * 3), HEALTHY_BROKER, HEALTHY_BROKER)
+    cut = Fault(FaultKind.SSH_CUT, node_index=0, after_stop=1, delay_s=6.0)
+    world = World(
+        Schedule(brokers=brokers, registry=KRAFT, faults=(cut,), unhealthy_time_limit_s=limit_s)
+    )
+
+    result = world.run()
+
+    assert result.exit_code == exit_code
+    assert result.eventually_up == {node.id for node in world.nodes}

@@ -218,7 +218,7 @@ def test_final_message_lists_every_possibly_down_broker_and_no_command(state) ->
         (
             SIGTERM,
             final_state(pending=[1], incomplete=[1], touched=True),
-            "no broker was stopped, but tasks were run",
+            "no broker was stopped, but tasks or commands were run",
         ),
         (
             SIGTERM,

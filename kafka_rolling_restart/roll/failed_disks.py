@@ -1,0 +1,38 @@
+"""Name a failed disk in the plan, and when it holds up a roll.
+
+An ordinary health check does not: the metadata may list a broker that has just rejoined before it
+lists that broker's replicas as online.
+"""
+
+from dataclasses import replace
+
+from kafka_rolling_restart.model.cluster_state import ClusterState
+from kafka_rolling_restart.model.offline_replicas import (
+    describe_offline_replicas,
+    find_offline_replicas,
+)
+from kafka_rolling_restart.roll.roll import Roll
+
+
+def warn_of_failed_disks(roll: Roll, state: ClusterState | None) -> None:
+    """Warn about each running broker with offline replicas, once in a run."""
+    for broker_id, partitions in find_offline_replicas(state).items():
+        problem = describe_offline_replicas(broker_id, partitions)
+        key = f"offline replicas {broker_id}"
+        roll.warn_once(problem.text, code=problem.code, key=key, is_urgent=True)
+
+
+def describe_failed_disks(state: ClusterState | None) -> str:
+    """Return sentences about the offline replicas that keep the cluster unhealthy, or ""."""
+    by_broker = find_offline_replicas(state and replace(state, ignored=()))
+    if not by_broker:
+        return ""
+    sentences = []
+    for broker_id, partitions in by_broker.items():
+        text = describe_offline_replicas(broker_id, partitions).text
+        sentences.append(text[0].upper() + text[1:])
+    if len(by_broker) == 1:
+        advice = f"restart that broker first, with --broker-ids {min(by_broker)}"
+    else:  # a roll lets only a single stuck broker go first
+        advice = "restart these brokers by hand, one at a time"
+    return ". ".join([*sentences, f"After the repair, {advice}"])
