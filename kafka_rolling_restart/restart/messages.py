@@ -17,7 +17,8 @@ from kafka_rolling_restart.restart.observe.evidence import (
 )
 
 CORRECT_LISTENERS = (
-    "Do not wait: once it leads partitions, writes may time out. First correct the listeners in "
+    "If that address is intended, make sure that this machine can reach it. Otherwise, do not "
+    "wait: once the broker leads partitions, writes may time out. First correct the listeners in "
     "its properties file, and in those of the remaining brokers"
 )
 
@@ -143,8 +144,7 @@ def did_not_come(
         # Its log and the start command would only distract: the broker has started without error.
         text = (
             f"{context.broker} is not back, {context.since}: it {new_address}. "
-            f"{CORRECT_LISTENERS}. Then restart it with the commands in the warning above. If the "
-            "new address is intended, make it reachable from this machine instead"
+            f"{CORRECT_LISTENERS}. Then restart it with the commands in the warning above"
         )
         return BrokerDown(text, code="broker-still-starting", node_ids=[context.broker.id])
     elif runs:

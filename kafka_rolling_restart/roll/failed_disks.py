@@ -32,7 +32,10 @@ def describe_failed_disks(state: ClusterState | None) -> str:
         text = describe_offline_replicas(broker_id, partitions).text
         sentences.append(text[0].upper() + text[1:])
     if len(by_broker) == 1:
-        advice = f"restart that broker first, with --broker-ids {min(by_broker)}"
+        advice = (
+            f"restart that broker first: use --broker-ids {min(by_broker)}, without "
+            "--started-before or --if-newer, which may skip it"
+        )
     else:  # a roll lets only a single stuck broker go first
         advice = "restart these brokers by hand, one at a time"
     return ". ".join([*sentences, f"After the repair, {advice}"])

@@ -114,7 +114,8 @@ DELETES = "older records will be DELETED"
 ONLY_LOCAL = "clients and brokers on other hosts CANNOT CONNECT to a loopback address"
 TWO_ROLLS = (
     "the broker CANNOT REPLICATE from brokers that still have the old listeners. Use two rolls: "
-    "first add a new listener to all brokers, then make it the inter-broker listener"
+    "first add a new listener to all brokers, then make it the inter-broker listener. Keep the "
+    "old listener until both are done"
 )
 HAZARDS = (
     Hazard("log.retention.ms", _shortens_retention, DELETES, True, topic_setting="retention.ms"),

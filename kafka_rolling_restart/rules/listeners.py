@@ -42,7 +42,8 @@ def loses_advertised_address(name: str, old: Lookup, new: Lookup) -> bool:
         return False
     before = parse_endpoints(old(name).lower())
     after = parse_endpoints(_listeners(new).lower())
-    return any(before[listener] != after[listener] for listener in before.keys() & after.keys())
+    reachable = before.keys() - _on_loopback(before)
+    return any(before[listener] != after[listener] for listener in reachable & after.keys())
 
 
 def replicates_over_new_listener(_name: str, old: Lookup, new: Lookup) -> bool:

@@ -42,7 +42,7 @@ def edit_listeners(lab, ports, inter_broker_line):
 def install_tls(lab):
     """Give each broker its stores, and return the properties file of a client."""
     trust = {"ssl.truststore.type": "PEM", "ssl.truststore.location": lab.authority.file}
-    protocols = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL"
+    protocols = recipe_block("protocol.map").rpartition("=")[2].strip()
     for host in lab.hosts:
         key_store = lab.authority.issue(f"tls-{host.id}", host.address)
         edit(host, {"ssl.keystore.type": "PEM", "ssl.keystore.location": key_store, **trust})

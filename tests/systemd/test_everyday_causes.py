@@ -45,6 +45,21 @@ def test_broker_that_advertises_localhost_is_named_and_the_advice_restores_it(fl
     assert (repaired.exit_code, repaired.output) == (0, "")
 
 
+def test_plan_warns_of_a_lost_advertised_address_and_a_new_protocol(fleet):
+    node = fleet.nodes[2]
+    any_address = node.system.run(f"grep ^listeners= {node.properties}").replace(
+        "192.0.2.12", "", 1
+    )
+    with with_line(node, "advertised.listeners=PLAINTEXT://192.0.2.12:9092"):
+        assert roll(fleet, "--broker-ids=2", "--quiet").output == ""
+
+    assert roll(fleet, "--dry-run", "--quiet").output == ""  # `listeners` has the same address
+    with with_line(node, any_address):
+        assert "ANOTHER ADDRESS" in roll(fleet, "--dry-run", "--quiet").output
+    with with_line(node, "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT"):
+        assert "CANNOT REPLICATE" in roll(fleet, "--dry-run", "--quiet").output
+
+
 @pytest.fixture
 def second_disk(fleet):
     """Give broker 2 a second log directory with one partition, and return that directory."""

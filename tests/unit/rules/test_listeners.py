@@ -58,6 +58,7 @@ SOUND = {
     "stays behind a proxy": (PLAIN | {BOUND: LOCAL}, {BOUND: f"{LOCAL},SSL://:9094"}),
     "another host": (PLAIN, {ADVERTISED: "PLAINTEXT://192.0.2.1:9092"}),
     "redundant line is gone": (PLAIN | {BOUND: REMOTE.upper()}, {ADVERTISED: None}),
+    "mistaken line is gone": (PLAIN | {ADVERTISED: LOCAL}, {ADVERTISED: None}),
     "first roll": ({BOUND: REMOTE}, {BOUND: BOTH, MAP: "SSL:SSL,PLAINTEXT:PLAINTEXT"}),
     "second roll by name": ({BOUND: BOTH, PROTOCOL: "PLAINTEXT"}, {NAME: "SSL", PROTOCOL: None}),
     "second roll by protocol": ({BOUND: BOTH}, {PROTOCOL: "SSL"}),
