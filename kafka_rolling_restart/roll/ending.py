@@ -186,8 +186,10 @@ def _warn_of_nodes_to_start(
             text = f"keeps exiting: fix the cause. If it then has no process, run: `{line}`"
             code = "crash-loop"
         elif restart.address_problem:
-            text = f"{restart.address_problem}. Correct its listeners, then "
-            text += restart.restart_by_hand
+            text = (
+                f"{restart.address_problem}. If that address is a mistake, correct its listeners, "
+                f"then {restart.restart_by_hand}"
+            )
         if roll.tasks.post_stop:
             text += ". Check now that its properties file is still complete"
         if broker.id in roll.offsets_before_stop:
