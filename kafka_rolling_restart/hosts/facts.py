@@ -35,7 +35,13 @@ CONTAINERS = files(__package__).joinpath("containers.sh").read_text(encoding="ut
 _START_CHECK = files(__package__).joinpath("start_check")
 CONFIGURATION = "".join(
     _START_CHECK.joinpath(name).read_text(encoding="utf-8")
-    for name in ("next_start.sh", "unit_needs.sh", "unit_launch.sh", "start_check.sh")
+    for name in (
+        "next_start.sh",
+        "unit_needs.sh",
+        "unit_launch.sh",
+        "compression.sh",
+        "start_check.sh",
+    )
 )
 JAR = f"JAR={b64encode(_START_CHECK.joinpath('start-check.jar').read_bytes()).decode()}\n"
 # What is sent after `look.sh` for the queries that are not in it.

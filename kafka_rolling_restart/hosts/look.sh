@@ -9,6 +9,8 @@
 # Nobody gets the privileges of our login. The owner of a process chooses its command line and files, so
 # these are read, and run, as that user: see `as_owner`. A path that comes from that user is made absolute
 # where it enters, so that no program takes it for an option: see `absolute`.
+#
+# No script uses a here-document: before 5.1, bash writes each one to a file, which fails on a full disk.
 
 # messages of systemctl in English, and lengths in bytes
 LC_ALL=C
@@ -90,10 +92,12 @@ as_owner() {
     place=$2
     shift 2
     if is_other; then
-        read -r user group_id groups << END
-${owner:-$NOBODY}
-END
-        groups=$(echo "$groups" | tr ' ' ,)
+        owner_ids=${owner:-$NOBODY}
+        user=${owner_ids%% *}
+        groups=${owner_ids#* }
+        group_id=${groups%% *}
+        # shellcheck disable=SC2086 # numbers, without the spaces around them
+        groups=$(echo ${groups#"$group_id"} | tr ' ' ,)
         # with its full path, because the directory may have a file of this name
         set -- /usr/bin/setpriv "--reuid=$user" "--regid=$group_id" \
             "${groups:+--groups=}${groups:---clear-groups}" env -i "PATH=$PATH" LC_ALL=C "$@"

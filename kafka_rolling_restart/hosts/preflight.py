@@ -36,7 +36,7 @@ from kafka_rolling_restart.hosts.start_check.response import (
     JVM_OPTIONS,
     LOG_DIRS,
     Configuration,
-    describe_fault,
+    find_faults,
     find_warnings,
 )
 from kafka_rolling_restart.hosts.stop_effects import find_dependent_units, find_private_data
@@ -287,9 +287,7 @@ class HostPreflight:
         self, configuration: Configuration, units: _Units, other_node_units: Collection[str]
     ) -> Iterator[tuple[Problem, Severity]]:
         """Yield the findings whose severity depends on what a step of the run may repair."""
-        if configuration.broken:
-            severity = self._start_check.severity(configuration.fault, Moment.PLAN)
-            yield describe_fault(configuration, severity), severity
+        yield from find_faults(configuration, Moment.PLAN, self._start_check.severity)
         if outdated := self._prober.check_unit_is_reloaded(units.start_properties):
             yield outdated, self._start_check.severity(Fault.STALE_UNIT, Moment.PLAN)
         if removal := self._node.container.find_removal():

@@ -14,6 +14,7 @@ class Fault(Enum):
     CONFIGURATION = auto()  # a setting, a store, a certificate, or a missing properties file
     LAUNCH = auto()  # only Java, what the unit needs and launches, or the access to that file
     STALE_LAUNCH = auto()  # the launch as systemd has loaded it, but the unit has changed on disk
+    NO_ROOM = auto()  # the directory of the compression libraries is full
     STALE_UNIT = auto()  # the unit has changed on disk, and systemd has not reloaded it
     DELETED_CONTAINER = auto()  # the stop deletes the container that the start needs
     DEPENDENT_NODE = auto()  # the stop also stops the unit of another node
@@ -54,7 +55,7 @@ def severity_of(fault: Fault, moment: Moment, repairs: Repairs) -> Severity:
 
 
 def _may_be_repaired_before_stop(fault: Fault, repairs: Repairs) -> bool:
-    is_about_launch = fault in (Fault.LAUNCH, Fault.STALE_LAUNCH)
+    is_about_launch = fault in (Fault.LAUNCH, Fault.STALE_LAUNCH, Fault.NO_ROOM)
     return repairs.task or (repairs.before_stop and is_about_launch)
 
 
@@ -64,7 +65,8 @@ def _may_be_repaired_after_stop(fault: Fault, repairs: Repairs) -> bool:
         return repairs.task or repairs.reboot
     if fault is Fault.DEPENDENT_NODE:
         return repairs.task or repairs.start
-    if fault is Fault.STALE_LAUNCH and repairs.reboot:  # the boot loads the unit again
+    # The boot loads the unit again, and may empty the temporary directory.
+    if fault in (Fault.STALE_LAUNCH, Fault.NO_ROOM) and repairs.reboot:
         return True
     # A start may apply what a task has deployed. Without a task, it is unlikely to be the fix.
     return repairs.post_stop_task or (repairs.task and repairs.start)

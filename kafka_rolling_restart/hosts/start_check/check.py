@@ -8,13 +8,14 @@ from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import Unchecked
 from kafka_rolling_restart.hosts.facts import QUERY_TIMEOUT_S, parse
 from kafka_rolling_restart.hosts.node import HostedNode
+from kafka_rolling_restart.hosts.start_check.compression import COMPRESSION
 from kafka_rolling_restart.hosts.start_check.listeners import needs_served, with_served
 from kafka_rolling_restart.hosts.start_check.response import (
     JVM_OPTIONS,
     SETTINGS,
     STALE_UNIT,
     Configuration,
-    describe_fault,
+    find_faults,
     find_warnings,
     java_lines,
     judge_configuration,
@@ -57,7 +58,12 @@ class StartCheck:
         except SshError as error:
             # A failure that was seen stays known. Anything else may have changed meanwhile.
             failed = unchecked_because(str(error), is_failure=True)
-            self.result = replace(failed, broken=self.result.broken, fault=self.result.fault)
+            self.result = replace(
+                failed,
+                broken=self.result.broken,
+                fault=self.result.fault,
+                compression=self.result.compression,
+            )
         else:
             self.result = judge_configuration(output, self.result, jvm.start_ms if jvm else 0)
         tls = self._with_served(self.result.tls, jvm, program)
@@ -83,8 +89,12 @@ class StartCheck:
         allowed the stop."""
         planned = self._node.profile.start_warnings
         warnings = [warning for warning in find_warnings(self.result) if warning not in planned]
-        if self.result.broken:
-            warnings.append(describe_fault(self.result, Severity.WARNING))
+        for fault, _severity in find_faults(self.result, Moment.BEFORE_STOP, self.severity):
+            warnings.append(fault)
+        skipped = self.result.compression.skipped
+        if skipped and skipped.is_failure:
+            text = f"{COMPRESSION} was not checked before its stop: {skipped.reason}"
+            warnings.append(Problem(text, code="configuration-unchecked", is_urgent=True))
         for reason in self.result.launch_skipped:
             if reason not in self._node.profile.launch_skipped:
                 text = f"its JVM options were not checked before its stop: {reason}"
@@ -134,11 +144,15 @@ class StartCheck:
         denied = self.result.denied
         if self.result.is_launch_denied:
             denied += (JVM_OPTIONS,)
+        if self.result.compression.is_denied:
+            denied += (COMPRESSION,)
         for subject in denied:
             reason = self._queries.obstacle or OTHER_GROUPS
             yield Unchecked(subject, reason, is_failure=self._queries.has_sudo_failed)
         for reason in self.result.launch_skipped:
             yield Unchecked(JVM_OPTIONS, reason)
+        if self.result.compression.skipped:
+            yield self.result.compression.skipped
         if self.result.is_unit_stale and self._node.reboots:  # otherwise: unit-not-reloaded
             yield Unchecked("the next start", STALE_UNIT)
 

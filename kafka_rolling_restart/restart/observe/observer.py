@@ -6,7 +6,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import EndedEarly, SshError
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.process import THERE
-from kafka_rolling_restart.hosts.start_check.response import describe_fault
+from kafka_rolling_restart.hosts.start_check.response import find_faults
 from kafka_rolling_restart.metrics.base import MetricsSource
 from kafka_rolling_restart.metrics.freshness import Freshness
 from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading, Refusal
@@ -77,10 +77,9 @@ class Observer:
         # metrics of a container show the pid in the container
         self.guarded = self.process.old or self._host.find_process().jvm
         configuration = self._host.read_configuration(self.process.old)
-        severity = self._host.severity(configuration.fault, Moment.BEFORE_STOP)
-        if configuration.broken and severity is Severity.REFUSAL:
-            refusal = describe_fault(configuration, severity)
-            raise self._not_stopped(refusal.text, code=refusal.code)
+        for fault, severity in find_faults(configuration, Moment.BEFORE_STOP, self._host.severity):
+            if severity is Severity.REFUSAL:
+                raise self._not_stopped(fault.text, code=fault.code)
         return StateBeforeStop(registration, jvm, is_stopping=bool(reading.is_stopping))
 
     def note_any_process(self) -> StateBeforeStop:

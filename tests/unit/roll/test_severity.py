@@ -70,7 +70,7 @@ def task_modules(task_directory):
         (task_directory / f"{kind}.py").write_text(TASK_MODULE.format(kind=kind))
 
 
-def roll(response, options):
+def roll(response, options, code="configuration-broken"):
     """Restart broker 1, and return the result and the warnings that --quiet prints."""
     arguments = options.split()
     if PRELUDE in arguments:
@@ -85,7 +85,7 @@ def roll(response, options):
         exit_code = world.run_cli("--broker-ids=1", start, *limits, *arguments).exit_code
     except Refused:
         return REFUSED, []
-    lines = world.lines_with("configuration-broken")
+    lines = world.lines_with(code)
     warnings = [line for line in lines if "was not stopped" not in line]
     if world.stopped_ids:
         return STOPPED, warnings
@@ -102,6 +102,41 @@ def test_result_depends_on_what_may_repair_the_fault(fault, options):
     assert result == (for_launch if fault in LAUNCH_FAULTS else for_configuration)
     # A node that is stopped gets a warning in the plan, and another one before its stop.
     assert len(warnings) == {REFUSED: 0, NOT_STOPPED: 1, STOPPED: 2}[result]
+
+
+FULL_TMP = "compression full /tmp"
+
+
+@pytest.mark.parametrize("options", effort(["", "--before-stop=fix", "--reboot"], full=[*RESULTS]))
+def test_full_tmp_is_judged_like_the_launch_but_a_reboot_may_empty_it(options):
+    _, for_launch = RESULTS[options]
+
+    result, warnings = roll(FULL_TMP, options)
+
+    assert result == (STOPPED if "--reboot" in options else for_launch)
+    assert len(warnings) == {REFUSED: 0, NOT_STOPPED: 1, STOPPED: 2}[result]
+    for warning in warnings:
+        assert "no room in /tmp" in warning
+        assert "--watch-clients" in warning
+        assert "fail to start" not in warning
+
+
+def test_reboot_that_may_empty_tmp_excuses_no_other_fault():
+    assert roll(f"{FULL_TMP}\n{JVM_OPTION}", "--reboot") == (REFUSED, [])
+
+
+@pytest.mark.parametrize(
+    ("finding", "code", "count"),
+    [
+        ("noexec /tmp", "configuration-broken", 1),
+        ("failed", "configuration-unchecked", 2),  # in the plan, and before the stop
+        ("hidden", "configuration-unchecked", 0),  # a standing limit is only a note
+    ],
+)
+def test_tmp_that_is_not_known_to_be_full_prevents_no_stop(finding, code, count):
+    result, warnings = roll(f"compression {finding}", "", code)
+
+    assert (result, len(warnings)) == (STOPPED, count)
 
 
 STALE_CASES = [

@@ -4,6 +4,7 @@ The Java classes themselves are tested in tests/lab/test_start_check.py.
 """
 
 import os
+import shutil
 import subprocess
 import tempfile
 import time
@@ -165,6 +166,25 @@ def test_jar_stays_in_a_private_directory_until_java_exits(node: FakeNode) -> No
 
     assert mode == "700"
     assert not Path(directory).exists()
+
+
+def test_bad_setting_is_found_if_tmp_has_room_only_for_a_directory(node: FakeNode) -> None:
+    full = node.directory / "full"
+    write_script(
+        node.directory / "bin/mktemp",
+        f'[ "$*" = -d ] || exec {shutil.which("mktemp")} "$@"\n'
+        f"mkdir {full} && ln -s /dev/full {full}/check.jar && echo {full}",
+    )
+    write_script(node.java, f"{FIND_CHECK_JAR}[ -s $jar ] && echo '{REJECTING_OUTPUT}'")
+
+    output = run_query("sh", *node.configuration_query(), path=str(node.java.parent))
+
+    assert judge_configuration(output, Configuration()).broken == CONFIG_ERROR
+    assert not full.exists()
+
+
+def test_no_script_has_a_here_document_for_which_bash_needs_disk_space() -> None:
+    assert "<<" not in query_script("container_configuration")
 
 
 def test_check_that_times_out_leaves_no_process_and_no_directory(node: FakeNode) -> None:

@@ -1,0 +1,90 @@
+"""Interpret the response of `compression.sh`. Pure functions.
+
+A JVM unpacks the native libraries of snappy and zstd when it first needs them. If that fails, the
+broker stays in the ISR, but rejects such writes until it is restarted again.
+"""
+
+from dataclasses import dataclass
+
+from kafka_rolling_restart.hosts.base import Unchecked
+from kafka_rolling_restart.hosts.start_check.listeners import Pairs
+from kafka_rolling_restart.model.severity import Severity
+from kafka_rolling_restart.model.verdict import Problem
+
+COMPRESSION = "the room for the compression libraries"  # the subject of `Unchecked`
+HIDDEN = Unchecked(
+    COMPRESSION,
+    "the node's user cannot see which libraries its process has loaded, as with "
+    "AmbientCapabilities=. Check that its temporary directory has free space",
+)
+FAILED = Unchecked(
+    COMPRESSION,
+    "the probe of its temporary directory failed or timed out. Check that it has free space",
+    is_failure=True,
+)
+HARM = (
+    "so its next process could not load its compression libraries from there, and would REJECT "
+    "WRITES that use snappy or zstd"
+)
+WATCH_CLIENTS = "Only --watch-clients stops a roll with such failures: no health check sees them"
+ADVICE_IF_FULL = {
+    Severity.REFUSAL: "Free some space there, or skip this check with --no-configuration-check",
+    Severity.REFUSAL_IF_IT_REMAINS: (
+        f"Unless there is room before its turn, the node will not be stopped. {WATCH_CLIENTS}"
+    ),
+    Severity.WARNING: (
+        "Free some space there, unless a task, a command or --reboot does that before its start. "
+        f"{WATCH_CLIENTS}"
+    ),
+}
+# These are never refused, because the roll may be the one that moves the directory.
+UNUSABLE = {
+    "noexec": "is mounted noexec",
+    "missing": "no longer exists",
+    "unwritable": "is no longer writable for its user",
+}
+
+
+@dataclass(frozen=True)
+class CompressionDirs:
+    """The state of the directories in which the running process has unpacked its libraries."""
+
+    full: tuple[str, ...] = ()
+    """Those in which its user has no room."""
+    warnings: tuple[str, ...] = ()
+    """A warning for each one that is unusable for another reason."""
+    is_denied: bool = False
+    """Whether the check lacked the privileges of the node's user."""
+    skipped: Unchecked | None = None
+    """Any other reason why one was not checked."""
+
+
+def parse_compression_dirs(response: Pairs) -> CompressionDirs:
+    lines = [value.partition(" ") for key, value in response if key == "compression"]
+    results = {result for result, _, _ in lines}
+    skipped = None
+    if "failed" in results:
+        skipped = FAILED
+    elif "hidden" in results:
+        skipped = HIDDEN
+    return CompressionDirs(
+        full=tuple(path for result, _, path in lines if result == "full"),
+        warnings=tuple(
+            _describe_unusable(path, result) for result, _, path in lines if result in UNUSABLE
+        ),
+        is_denied="denied" in results,
+        skipped=skipped,
+    )
+
+
+def _describe_unusable(directory: str, result: str) -> str:
+    return (
+        f"{directory} {UNUSABLE[result]}, {HARM}. Fix that before its turn, or name another "
+        "directory with -Djava.io.tmpdir=DIRECTORY in KAFKA_OPTS. If its next start already has "
+        f"another one, ignore this warning. {WATCH_CLIENTS}"
+    )
+
+
+def describe_full_dirs(directories: tuple[str, ...], severity: Severity) -> Problem:
+    text = f"there is no room in {' and '.join(directories)}, {HARM}. {ADVICE_IF_FULL[severity]}"
+    return Problem(text, code="configuration-broken", is_urgent=True)
