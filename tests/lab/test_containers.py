@@ -122,6 +122,17 @@ def test_broken_setting_stops_no_broker(container_lab: ContainerLab, properties:
     assert container_lab.observer.max_down_at_once() == 0
 
 
+def test_empty_mounted_file_stops_no_broker(container_lab: ContainerLab, properties: Path) -> None:
+    container_lab.host(2).service.reads_configuration = True
+    properties.write_text("")
+
+    result = roll(container_lab, *COMMANDS)
+
+    assert result.exit_code == ExitCode.REFUSED, result.output
+    assert result.output.count("server.properties is empty") == 1, result.output
+    assert container_lab.observer.max_down_at_once() == 0
+
+
 def test_kill_and_the_errors_of_a_failed_start_are_reported(
     container_lab: ContainerLab, properties: Path, tmp_path: Path
 ) -> None:

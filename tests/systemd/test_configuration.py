@@ -178,3 +178,39 @@ def test_override_does_not_hide_the_disks_of_a_private_file(fleet: Fleet, node: 
     assert "partly checked" not in ordinary.output
     assert "/tmp/kafka-logs" not in ordinary.output
     assert f"{NEW_DIRECTORY} is 98% full" in with_full_disk.output
+
+
+def test_empty_file_is_refused_even_for_a_restricted_login(fleet: Fleet) -> None:
+    node = fleet.nodes[2]
+    node.system.run(f"sed s/a/b/ {node.properties} > {node.properties}")
+
+    result = fleet.roll("--quiet")
+
+    print(result.output)
+    assert result.exit_code == ExitCode.REFUSED
+    problem, _last_message = result.output.splitlines()
+    assert f"its properties file {node.properties} is empty" in problem
+
+
+@pytest.mark.parametrize("source", ["--while-stopped", "ExecStartPre", "overrides"])
+def test_roll_finishes_if_the_settings_of_an_empty_file_have_another_source(
+    fleet: Fleet, node: Node, source: str
+) -> None:
+    lines = node.system.run(f"tee /etc/kafka/saved < {node.properties}").splitlines()
+    restore = f"/bin/cp /etc/kafka/saved {node.properties}"
+    overrides = " ".join(f"--override {line}" for line in lines)
+    unit = {
+        "ExecStartPre": f"ExecStartPre={restore}",
+        "overrides": f"ExecStart=\nExecStart={units.START} {node.properties} {overrides}",
+    }.get(source, "")
+    node.system.write("etc/systemd/system/kafka.service.d/test.conf", f"[Service]\n{unit}\n")
+    node.system.run(f"systemctl daemon-reload; : > {node.properties}")
+    options = [] if unit else [source, restore]
+
+    with with_sudoers(node, FULL_SUDO):
+        result = fleet.roll("--broker-ids=2", "--quiet", *options)
+
+    print(result.output)
+    assert result.exit_code == 0
+    assert bool(result.output) is bool(options)
+    node.system.run("systemctl stop kafka")  # later tests expect a process without overrides

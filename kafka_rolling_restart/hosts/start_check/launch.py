@@ -1,4 +1,4 @@
-"""Describe what `unit_needs.sh` and `unit_launch.sh` are unsure of. Pure functions."""
+"""Describe what the scripts that inspect a unit are unsure of. Pure functions."""
 
 from kafka_rolling_restart.hosts.start_check.listeners import Pairs
 
@@ -42,6 +42,9 @@ def describe_doubts(response: Pairs) -> tuple[str, ...]:
         elif key == "unit_doubt":
             other_unit, _, reason = value.partition(" ")
             exception = f"a unit that starts with it, such as {other_unit}, creates that path"
+        elif key == "empty_doubt":
+            reason = f"its properties file {dict(response).get('properties', '')} is empty"
+            exception = "its unit generates or mounts that file"
         else:
             continue
         warnings.append(

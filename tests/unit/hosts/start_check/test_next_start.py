@@ -13,6 +13,7 @@ from kafka_rolling_restart.hosts.facts import parse
 from kafka_rolling_restart.hosts.start_check.response import (
     Configuration,
     describe_failed_start,
+    find_warnings,
     judge_configuration,
 )
 from tests.support.effort import effort
@@ -75,7 +76,9 @@ class Host:
         """Start a process that looks like Kafka, in the directory of the old release."""
         arguments = ["-cp", self._expand(class_path), "kafka.Kafka", self._expand(file)]
         java = self.directory / "jvm/bin/java"
-        process = node_process(java, *arguments, "--override", override, cwd=self.directory / "old")
+        if override:
+            arguments += ["--override", override]
+        process = node_process(java, *arguments, cwd=self.directory / "old")
         self.pid = self._stack.enter_context(process)
 
     def _expand(self, text):
@@ -541,3 +544,60 @@ def test_unchecked_launch_gets_a_note_unless_it_is_an_init_script(host, command,
     host.start_old_release()
 
     assert len(host.check_unit(f"ExecStart={command}").launch_skipped) == note_count
+
+
+OLD_START = f"ExecStart=/TMP/old/{START_SCRIPT} /TMP/old/{PROPERTIES}"
+
+
+@pytest.mark.parametrize(
+    ("unit", "is_stopped"),
+    [
+        ([OLD_START, "ExecStartPre=/bin/chown -R kafka /data"], False),
+        ([OLD_START], True),
+        (["ExecStart=/etc/init.d/kafka start"], False),
+        ([], False),
+    ],
+    ids=["unit", "after a failed start", "init script", "no systemd"],
+)
+def test_empty_file_is_refused_with_one_reason(host, unit, is_stopped):
+    host.start_old_release(override="")
+    host.write(f"old/{PROPERTIES}", "")
+
+    result = host.check_unit(*unit, is_stopped=is_stopped)
+
+    assert result.broken == f"its properties file {host.directory}/old/{PROPERTIES} is empty"
+    assert (result.settings, result.unchecked) == (None, ())
+
+
+@pytest.mark.parametrize(
+    ("extra_line", "is_warned"),
+    [
+        ("ExecStartPre=/TMP/render", False),
+        ("ExecStartPre=/usr/bin/confd -onetime", True),
+        ("BindReadOnlyPaths=/etc/kafka:/opt/kafka/config:rbind", True),
+    ],
+    ids=["script that names the file", "unknown program", "bind mount"],
+)
+def test_empty_file_that_the_unit_may_replace_is_not_refused(host, extra_line, is_warned):
+    host.start_old_release(override="")
+    host.write(f"old/{PROPERTIES}", "")
+
+    result = host.check_unit(OLD_START, extra_line)
+
+    assert not result.broken
+    assert "is empty" in result.unchecked[0]
+    assert [warning.is_urgent for warning in find_warnings(result)] == [True] * is_warned
+
+
+@pytest.mark.parametrize("is_stopped", effort([True], full=[False, True]))
+def test_kafka_decides_whether_overrides_replace_an_empty_file(host, is_stopped):
+    host.start_old_release(override="a=1")
+    host.write(f"old/{PROPERTIES}", "")
+
+    accepted = host.check_unit(is_stopped=is_stopped)
+    host.write("jvm/bin/java", FAKE_JAVA.replace("begun", "begun 'broken No node.id'"))
+    rejected = host.check_unit(is_stopped=is_stopped)
+
+    assert (accepted.broken, accepted.unchecked, find_warnings(accepted)) == ("", (), ())
+    assert rejected.broken.endswith("is empty, and its overrides alone fail: No node.id")
+    assert rejected.settings is None
