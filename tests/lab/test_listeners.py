@@ -70,6 +70,13 @@ def test_recipe_moves_the_cluster_to_tls_and_a_shortcut_gets_a_warning(cluster):
 
     edit_listeners(cluster, both, "inter.broker.listener.name=PLAINTEXT")
     assert_silent(roll(cluster, *options))
+
+    edit_listeners(cluster, {"SSL": TLS_PORT}, switch)
+    merged = roll(cluster, *options, "--dry-run")
+    print(merged.output)
+    assert merged.exit_code == 0
+    assert merged.output.count("remove it in a later roll") == 1
+
     edit_listeners(cluster, both, switch)
     assert_silent(roll(cluster, *options, "--while-stopped=true"))
 

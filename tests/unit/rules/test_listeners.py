@@ -16,11 +16,13 @@ ANY = "PLAINTEXT://:9092"
 REMOTE = "PLAINTEXT://kafka1:9092"
 LOCAL = "PLAINTEXT://localhost:9092"
 BOTH = f"{REMOTE}, SSL://kafka1:9094"
+TLS = "SSL://kafka1:9094"
 PLAIN = {BOUND: ANY, ADVERTISED: REMOTE}
 NAMED = {BOUND: "IN://:9092,OUT://:9094", NAME: "in", MAP: "OUT:SSL, in : PLAINTEXT"}
 NO_CONNECTION = "CANNOT CONNECT"
 OTHER_ADDRESS = "ANOTHER ADDRESS"
 NO_REPLICATION = "CANNOT REPLICATE"
+KEEP_OLD = "remove it in a later roll"
 
 # The running file, the edits, and the harm of the first edit. None removes a line.
 RISKY = {
@@ -43,6 +45,9 @@ RISKY = {
     "added and chosen by protocol": ({}, {PROTOCOL: "SSL", BOUND: BOTH}, NO_REPLICATION),
     "was not advertised": (PLAIN | {BOUND: BOTH}, {NAME: "SSL", ADVERTISED: BOTH}, NO_REPLICATION),
     "back to the default": (NAMED, {NAME: None, BOUND: ANY, MAP: None}, NO_REPLICATION),
+    "switched by name and removed": ({BOUND: BOTH}, {NAME: "SSL", BOUND: TLS}, KEEP_OLD),
+    "switched by protocol and removed": ({BOUND: BOTH}, {PROTOCOL: "SSL", BOUND: TLS}, KEEP_OLD),
+    "switched and no longer advertised": ({BOUND: BOTH}, {NAME: "SSL", ADVERTISED: TLS}, KEEP_OLD),
     "new protocol": (NAMED, {MAP: "OUT:SSL,IN:SSL"}, NO_REPLICATION),
     "new protocol of the default": (PLAIN, {MAP: "PLAINTEXT:SSL"}, NO_REPLICATION),
     "added with a protocol": (
@@ -63,6 +68,10 @@ SOUND = {
     "second roll by name": ({BOUND: BOTH, PROTOCOL: "PLAINTEXT"}, {NAME: "SSL", PROTOCOL: None}),
     "second roll by protocol": ({BOUND: BOTH}, {PROTOCOL: "SSL"}),
     "third roll": ({BOUND: BOTH, NAME: "SSL"}, {BOUND: "SSL://kafka1:9094", MAP: "SSL:SSL"}),
+    "switched while a third listener is removed": (
+        {BOUND: f"{BOTH},SASL_SSL://:9095"},
+        {NAME: "SSL", BOUND: BOTH},
+    ),
     "protocol for clients": (NAMED, {MAP: "OUT:SASL_SSL,IN:PLAINTEXT"}),
 }
 
@@ -84,7 +93,7 @@ def test_edit_that_cuts_a_broker_off_is_risky_but_not_refused(case):
     (change,) = risky_changes(running, upcoming)
 
     assert change.name == next(iter(edits))
-    assert harm in change.note
+    assert change.note.count(harm) == 1
     assert not list(find_lost_lines(running, upcoming))
 
 
