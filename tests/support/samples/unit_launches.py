@@ -197,6 +197,14 @@ LAUNCHES = [
         "where bin/java",
         edit=EXPORT_IN_IF,
     ),
+    Launch(
+        "exported variable unlocks an option",
+        WARNED,
+        {"KAFKA_JMX_OPTS": "-XX:+UnlockExperimentalVMOptions -javaagent:{dir}/new.jar"}
+        | opts(LOCKED),
+        "new.jar",
+        edit=EXPORT_IN_IF.replace("KAFKA_OPTS=-Da=b", "KAFKA_JMX_OPTS=${KAFKA_JMX_OPTS% *}"),
+    ),
     Launch("such an edit with a sound unit", SOUND, opts("-Dc=d"), edit=EXPORT_IN_IF),
     Launch("script reads a file", WARNED, TYPO, TYPO_REASON, edit="[ -f /a ] && . /a"),
     Launch("edited script with a sound unit", SOUND, heap("-Xmx1g"), edit="export KAFKA_OPTS=-Da"),

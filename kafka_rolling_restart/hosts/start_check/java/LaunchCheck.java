@@ -73,6 +73,8 @@ public final class LaunchCheck {
         if (!faults.isEmpty() && !node.has("may_be_corrected")) {
             // These remain even if the script replaces every variable that it exports.
             certainFaults = findFaults(java, unit.without(name -> node.has("exports_" + name)));
+            // Leaving a variable out can create a fault, as when it unlocks an option of another one.
+            certainFaults.retainAll(faults);
         }
         for (String fault : certainFaults) {
             response.sayReason("launch_broken", fault);
