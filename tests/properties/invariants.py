@@ -21,6 +21,7 @@ import signal
 from collections.abc import Callable, Iterable, Iterator
 from inspect import isfunction
 from itertools import groupby, pairwise
+from statistics import median
 
 from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S
 from kafka_rolling_restart.model.progress import Record, State
@@ -1006,7 +1007,8 @@ def keeps_min_isr(run: SimulatedRun) -> None:
         pinged_at = stop.last_ping[0] - INSTANT_S
         if schedule.replication_factor != 1:  # otherwise, there are no other replicas to ping
             assert stop.at - pinged_at <= MAX_PING_AGE_S + allowance_s
-        assert stop.at - stop.placement_read_at <= MAX_PLACEMENT_AGE_S + allowance_s
+        max_age_s = MAX_PLACEMENT_AGE_S + allowance_s + slow_cluster_allowance_s(stop)
+        assert stop.at - stop.placement_read_at <= max_age_s, "the placement is too old"
 
         since = min(pinged_at, stop.placement_read_at - FETCH_S) - max_hidden_lag_s(schedule)
         snapshots = world.metadata.between(since, stop.at)
@@ -1014,6 +1016,17 @@ def keeps_min_isr(run: SimulatedRun) -> None:
         assert any(can_spare_batch(snapshot, batch_ids, schedule) for snapshot in snapshots), (
             f"broker {stop.server.id} was stopped at {stop.at}"
         )
+
+
+def slow_cluster_allowance_s(stop: SentCommand) -> float:
+    """Return how much older (s) the placement may be at a stop on a slow cluster.
+
+    According to architecture.rst, its limit of 10 s grows up to fourfold for a cluster that takes
+    more than 1.5 s to report its state.
+    """
+    usual_s = median(stop.state_durations_s or [0.0])
+    slowness = min(max(usual_s / 1.5, 1.0), 4.0)
+    return 10.0 * (slowness - 1.0)
 
 
 def stopped_ids_of_batch(run: SimulatedRun, batch_number: int) -> set[int]:

@@ -8,18 +8,21 @@ from dataclasses import replace
 import pytest
 
 from kafka_rolling_restart.roll.gate import run_checks
+from kafka_rolling_restart.rules.gate import Gate
 from tests.properties.allowed_failures import had_outside_interference
 from tests.properties.invariants import (
     INVARIANTS,
     SimulatedRun,
     fails_only_for_an_allowed_reason,
     invariant_holds,
+    keeps_min_isr,
     stops_only_after_recent_checks,
 )
 from tests.simulation.background_load import BackgroundPartition
 from tests.simulation.min_isr import under_min_isr_s
 from tests.simulation.schedule import (
     KRAFT,
+    BackgroundLoad,
     BrokerBehaviour,
     Fault,
     FaultKind,
@@ -66,6 +69,73 @@ def test_stop_on_a_stale_check_violates_an_invariant_even_after_a_long_pause(
     run = SimulatedRun(schedule_with_blocked_report_write(pause_s))
 
     assert not invariant_holds(stops_only_after_recent_checks, run)
+
+
+# It takes about 6 s to report its state, and the placement is 24 s old at the first stop.
+SLOW_CLUSTER = Schedule(
+    brokers=(
+        BrokerBehaviour(
+            unregisters_after_s=2.0,
+            stops_responding_after_s=0.0,
+            exits_after_s=8.0,
+            responds_after_s=8.0,
+            log_recovery_s=15.0,
+            registers_after_s=20.0,
+            running_after_s=5.0,
+            catch_up_s=12.0,
+            leadership_delay_s=45.0,
+            response_time_s=1.5,
+            coordinator_load_s=10.0,
+            process_search_s=2.0,
+        ),
+    )
+    + (BrokerBehaviour(),) * 5,
+    check_count=3,
+    unhealthy_time_limit_s=150.0,
+    election_s=1.0,
+    pre_stop=TaskBehaviour(),
+    max_unavailable=3,
+    registry=KRAFT,
+    combined=True,
+    replication_factor=3,
+    background_load=BackgroundLoad(
+        seed=34, isr_blip_every_s=60.0, new_topic_every_s=60.0, round_trip_s=0.35
+    ),
+)
+
+
+def test_older_placement_is_allowed_on_a_slow_cluster() -> None:
+    run = SimulatedRun(SLOW_CLUSTER)
+
+    assert run.result.exit_code == 0
+    assert invariant_holds(keeps_min_isr, run)
+
+
+@pytest.mark.parametrize(
+    ("schedule", "delay_s"), [(THREE_BROKERS, 13.0), (SLOW_CLUSTER, 60.0)], ids=["quick", "slow"]
+)
+def test_gate_without_its_age_check_violates_an_invariant(
+    schedule: Schedule, delay_s: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first confirmation of the lock, which follows the placement, is delayed."""
+    schedule = replace(schedule, plan_size=1)
+    renew_lock = run_checks.renew_lock
+    delays_s = [delay_s]
+
+    def renew_lock_late(roll, batch):
+        if delays_s:
+            roll.clock.sleep(delays_s.pop())
+        return renew_lock(roll, batch)
+
+    monkeypatch.setattr(run_checks, "renew_lock", renew_lock_late)
+    sound_run = SimulatedRun(schedule)
+    assert sound_run.world.stops
+    keeps_min_isr(sound_run)
+
+    delays_s.append(delay_s)
+    monkeypatch.setattr(Gate, "is_stale", False)
+    with pytest.raises(AssertionError, match="the placement is too old"):
+        keeps_min_isr(SimulatedRun(schedule))
 
 
 def run_with_external_start(start: Fault) -> SimulatedRun:

@@ -32,6 +32,7 @@ class SentCommand:
     # The start and end times of the last ping of the brokers' listeners.
     last_ping: tuple[float, float] = (0.0, 0.0)
     placement_read_at: float = 0.0  # when the partition placement was last requested
+    state_durations_s: tuple[float, ...] = ()  # how long the last reports of the cluster state took
     last_gate_check_at: float = 0.0  # when the last cluster check before a stop began
 
 

@@ -177,6 +177,12 @@ class RecordingWatch(ClusterWatch):
                     if request_log.read_at >= began:
                         request_log.fresh_responses += 1
 
+    def read_state(self, *arguments: Any, **options: Any) -> Any:
+        state = super().read_state(*arguments, **options)
+        if state is not None and not state.unknown:
+            self.world.state_durations_s.append(state.answered_at - state.asked_at)
+        return state
+
     def blocking_partitions(self, ids: Collection[int], *args: Any) -> Any:
         if ids:
             self.world.placement_read_at = self.world.clock.now()
@@ -253,6 +259,7 @@ class World(StrictAttributes):
             self._tasks("pre-stop"), self._tasks("post-stop"), self._tasks("post-start")
         )
         self.planned: Sequence[Server] = ()
+        self.state_durations_s: list[float] = []  # how long each report of the cluster state took
         self.placement_read_at = 0.0  # when the partition placement was last requested
         self.last_ping = (0.0, 0.0)  # the start and end times of the last quick ping of the brokers
         self.busy_until = 0.0
@@ -551,6 +558,7 @@ class World(StrictAttributes):
             batch=len(self.batches),
             last_ping=self.last_ping,
             placement_read_at=self.placement_read_at,
+            state_durations_s=tuple(self.state_durations_s[-5:]),
             last_gate_check_at=self.last_gate_check_at,
             marker=self.lock.marker,
         )
