@@ -174,6 +174,11 @@ def find_errors(lines: Iterable[str]) -> Sequence[str]:
     return chosen
 
 
+def only_errors(log: LastLogErrors) -> LastLogErrors:
+    """Leave out the last lines that `find_errors` returns for a log without errors."""
+    return LastLogErrors(tuple(filter(ERROR.search, log.lines)))
+
+
 def _without_shutdown(lines: Sequence[str]) -> Iterator[str]:
     """Leave out the entries that follow a fatal error, until the next start. A node that shuts down
     logs further exceptions, at any level, which would push out the cause."""

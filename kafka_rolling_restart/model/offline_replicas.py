@@ -1,4 +1,7 @@
-"""Offline replicas on a running broker, which are the sign of a failed log directory."""
+"""Offline replicas on a running broker, which are the sign of a failed log directory.
+
+A broker in a slow controlled shutdown can look the same in the metadata.
+"""
 
 from collections.abc import Collection, Sequence
 
@@ -26,6 +29,7 @@ def find_offline_replicas(
 def describe_offline_replicas(broker_id: int, partitions: Sequence[str]) -> Problem:
     text = (
         f"broker {broker_id} is running, but has {counted(len(partitions), 'offline replica')}: "
-        f"{some(', ', partitions, 'partitions')}. Check its log directories for a failed disk"
+        f"{some(', ', partitions, 'partitions')}. Check its log directories for a failed disk. "
+        "It may also be shutting down"
     )
     return Problem(text, code="under-replicated")

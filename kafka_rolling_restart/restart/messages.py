@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.errors import BrokerDown, EndedEarly
 from kafka_rolling_restart.hosts.base import LastLogErrors
+from kafka_rolling_restart.hosts.log_errors import only_errors
 from kafka_rolling_restart.hosts.sudo import without_noise
 from kafka_rolling_restart.model.broker import Broker, counted
 from kafka_rolling_restart.model.membership import Presence
@@ -141,9 +142,10 @@ def did_not_come(
             "does not"
         )
     elif new_address := describe_new_address(evidence, context.before):
-        # Its log and the start command would only distract: the broker has started without error.
+        # A broker can register before it serves, so its start may have failed after all.
+        errors = only_errors(context.log)
         text = (
-            f"{context.broker} is not back, {context.since}: it {new_address}. "
+            f"{context.broker} is not back, {context.since}: it {new_address}.{errors} "
             f"{CORRECT_LISTENERS}. Then restart it with the commands in the warning above"
         )
         return BrokerDown(text, code="broker-still-starting", node_ids=[context.broker.id])

@@ -38,4 +38,4 @@ def describe_failed_disks(state: ClusterState | None) -> str:
         )
     else:  # a roll lets only a single stuck broker go first
         advice = "restart these brokers by hand, one at a time"
-    return ". ".join([*sentences, f"After the repair, {advice}"])
+    return ". ".join([*sentences, f"After the repair of a disk, {advice}"])

@@ -102,7 +102,10 @@ def _require_ids(
             f"--broker-ids: --roles excludes {listed}. Use --roles all, or other ids",
             code="broker-ids-unknown",
         )
-    advice = "If a broker is down or fenced, start it first"
+    advice = (
+        "If a broker is down or fenced, start it first. A hung process must be stopped before "
+        "that, or the start has no effect"
+    )
     _require_registered("--broker-ids", ids, candidates, advice, code="broker-ids-unknown")
     advice = "Correct the id, or leave it out: only registered nodes can be restarted"
     _require_registered("--exclude", settings.exclude, nodes, advice, code="exclude-unknown")

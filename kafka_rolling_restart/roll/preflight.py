@@ -408,7 +408,10 @@ def check_dry_run(roll: Roll, lock_holder: str) -> Outcome:
     if (stuck_id := roll.watch.blocking_broker_id) is not None:
         state = f"the cluster is waiting only for broker {stuck_id}"
         if stuck_id in find_offline_replicas(roll.watch.last_state):
-            state += ", which has offline replicas (check it for a failed disk)"
+            state += (
+                ", which has offline replicas (check it for a failed disk; it may "
+                "also be shutting down)"
+            )
     if held := lockouts.describe_dry_run(roll):
         line = f"dry run: {state}, but {held}; nothing was touched"
     elif roll.plan:

@@ -1,6 +1,8 @@
 """A roll names a wrong address, a failed disk and a full one. The tests follow its advice."""
 
 import re
+import signal
+import time
 
 import pytest
 
@@ -115,3 +117,15 @@ def test_error_of_a_broker_that_goes_down_again_is_quoted_from_a_long_journal(fl
     print(result.output)
     assert len(node.journal(10**6).splitlines()) - lines_before > 500
     assert re.search("went down again. Its log says: .*No space left", result.output)
+
+
+def test_frozen_broker_can_be_rolled_once_it_was_stopped_and_started(fleet):
+    node = fleet.nodes[2]
+    node.signal(signal.SIGSTOP)
+    time.sleep(15)  # it is fenced after 9 s
+
+    assert "hung process" in roll(fleet, "--broker-ids=2").last_message
+
+    node.system.run("systemctl stop kafka && systemctl start kafka", timeout=STEP_TIMEOUT)
+    fleet.wait_healthy()
+    assert roll(fleet, "--broker-ids=2").exit_code == 0

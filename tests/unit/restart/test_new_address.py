@@ -25,11 +25,24 @@ def test_both_addresses_are_named_once_while_waiting_and_in_the_last_message():
     assert result.exit_code == ExitStatus.BROKER_DOWN
     assert world.ending.code == "broker-still-starting"
     assert ADDRESSES in world.ending.message
+    assert "Its log says" not in world.ending.message
     assert "wait until it is back" not in world.output
     (warning,) = [line for line in world.console.lines if "[not-serving]" in line]
     assert warning == world.console.lines[0]  # --quiet holds back all but urgent warnings
     assert ADDRESSES in warning
     assert warning.index("correct") < warning.index("kafka stop") < warning.index("kafka start")
+
+
+def test_errors_in_the_log_are_quoted_with_the_addresses():
+    world = CliWorld(schedule_with(new_advertised_host="localhost"))
+    error = "java.net.BindException: Address already in use"
+    world.machines[0]._log = lambda *_query: ["source journal", f"log {error}"]
+
+    world.run_cli("--check-count=1", "--unhealthy-time-limit=40")
+
+    addresses, _, log = world.ending.message.partition("Its log says")
+    assert ADDRESSES in addresses
+    assert "Address already in use" in log
 
 
 @pytest.mark.parametrize(

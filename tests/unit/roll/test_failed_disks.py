@@ -34,6 +34,7 @@ def test_dry_run_with_a_stuck_broker_passes_but_is_not_called_healthy(partition,
     assert "waiting only for broker 2" in outcome.message
     assert "healthy" not in outcome.message
     assert ("failed disk" in outcome.message) is has_failed
+    assert ("may also be shutting down" in outcome.message) is has_failed
 
 
 def test_plan_warns_urgently_before_any_health_check():
@@ -41,6 +42,7 @@ def test_plan_warns_urgently_before_any_health_check():
     world.make_roll()
 
     assert FINDING in world.output
+    assert "It may also be shutting down" in world.output
 
 
 def test_dry_run_names_a_failed_disk_outside_its_plan():
