@@ -112,15 +112,16 @@ def test_older_placement_is_allowed_on_a_slow_cluster() -> None:
 
 
 @pytest.mark.parametrize(
-    ("schedule", "delay_s"), [(THREE_BROKERS, 13.0), (SLOW_CLUSTER, 60.0)], ids=["quick", "slow"]
+    ("schedule", "delay_s"), [(THREE_BROKERS, 13.0), (SLOW_CLUSTER, 45.0)], ids=["quick", "slow"]
 )
 def test_gate_without_its_age_check_violates_an_invariant(
     schedule: Schedule, delay_s: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The first confirmation of the lock, which follows the placement, is delayed."""
+    """The confirmation of the lock, which follows the placement, is delayed in two rounds. The slow
+    cluster repeats its first round in any case, because it had to wait for health."""
     schedule = replace(schedule, plan_size=1)
     renew_lock = run_checks.renew_lock
-    delays_s = [delay_s]
+    delays_s = [delay_s] * 2
 
     def renew_lock_late(roll, batch):
         if delays_s:
@@ -132,7 +133,7 @@ def test_gate_without_its_age_check_violates_an_invariant(
     assert sound_run.world.stops
     keeps_min_isr(sound_run)
 
-    delays_s.append(delay_s)
+    delays_s[:] = [delay_s] * 2
     monkeypatch.setattr(Gate, "is_stale", False)
     with pytest.raises(AssertionError, match="the placement is too old"):
         keeps_min_isr(SimulatedRun(schedule))
