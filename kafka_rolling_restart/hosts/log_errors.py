@@ -3,7 +3,7 @@ and segments it has loaded. Pure functions."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
 from kafka_rolling_restart.hosts.base import LastLogErrors
@@ -176,7 +176,7 @@ def find_errors(lines: Iterable[str]) -> Sequence[str]:
 
 def only_errors(log: LastLogErrors) -> LastLogErrors:
     """Leave out the last lines that `find_errors` returns for a log without errors."""
-    return LastLogErrors(tuple(filter(ERROR.search, log.lines)))
+    return replace(log, lines=tuple(filter(ERROR.search, log.lines)))
 
 
 def _without_shutdown(lines: Sequence[str]) -> Iterator[str]:

@@ -12,6 +12,7 @@ from tests.lab.java import java_command
 from tests.lab.mixed_traffic import SOURCE as MIXED_TRAFFIC
 from tests.support.clusters.systemd_runs import temporarily_edited
 
+from . import units
 from .fleet import TOPIC
 from .network import on_the_bridge
 from .rootfs import OPERATOR, SERVICE_USER
@@ -87,6 +88,18 @@ def test_full_tmp_is_refused_until_there_is_room(fleet, system):
     assert_silent(roll(fleet, "--dry-run"))
 
 
+def test_restricted_login_is_warned_of_a_full_tmp(fleet, system):
+    system.write("etc/sudoers.d/ops", units.sudoers([units.BROKER]), mode=0o440)
+    assert_silent(roll(fleet, "--dry-run"))
+    system.run(FILL)
+
+    result = roll(fleet, "--dry-run")
+
+    assert result.exit_code == 0
+    (warning,) = result.output.splitlines()
+    assert "/tmp has almost no free space" in warning
+
+
 def test_watch_clients_stops_a_roll_whose_command_makes_no_room(fleet, system, tmp_path):
     system.run(FILL)
     properties = tmp_path / "client.properties"
@@ -123,7 +136,7 @@ def test_noexec_gets_a_warning_and_does_the_harm_that_it_names(fleet, system):
 
 
 def test_broker_with_its_own_directory_needs_nothing_of_tmp(fleet, system):
-    own = "/var/lib/kafka/tmp"
+    own = "/srv/kafka-tmp"  # snappy would create it again if the broker could write to /srv
     system.run(f"mount -o remount,noexec /tmp && install -d -o {SERVICE_USER} {own}")
     edit_unit(system, f"Environment=KAFKA_OPTS=-Djava.io.tmpdir={own}")
     script = system.root / "opt/kafka/bin/kafka-run-class.sh"
@@ -138,4 +151,8 @@ def test_broker_with_its_own_directory_needs_nothing_of_tmp(fleet, system):
         assert f"{own} is no longer writable" in roll(fleet, "--dry-run").output
         system.run(f"rm -r {own}")
         assert f"{own} no longer exists" in roll(fleet).output
-        assert "zstd" in rejected_codecs(fleet)  # snappy creates the directory if it can
+        assert rejected_codecs(fleet) == CODECS
+
+        system.run(f"install -d -o {SERVICE_USER} {own}")
+        assert_silent(roll(fleet))
+        assert not rejected_codecs(fleet)

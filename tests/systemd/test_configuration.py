@@ -212,5 +212,5 @@ def test_roll_finishes_if_the_settings_of_an_empty_file_have_another_source(
 
     print(result.output)
     assert result.exit_code == 0
-    assert bool(result.output) is bool(options)
+    assert (result.output == "") is (source == "overrides")
     node.system.run("systemctl stop kafka")  # later tests expect a process without overrides

@@ -14,18 +14,16 @@ from kafka_rolling_restart.model.verdict import Problem
 COMPRESSION = "the room for the compression libraries"  # the subject of `Unchecked`
 HIDDEN = Unchecked(
     COMPRESSION,
-    "the node's user cannot see which libraries its process has loaded, as with "
-    "AmbientCapabilities=. Check that its temporary directory has free space",
+    "the node's user cannot see which libraries its process has loaded. Its unit may have "
+    "AmbientCapabilities=, or another Group= than that user. In the second case, log in as root to "
+    "allow the check",
 )
 FAILED = Unchecked(
     COMPRESSION,
     "the probe of its temporary directory failed or timed out. Check that it has free space",
     is_failure=True,
 )
-HARM = (
-    "so its next process could not load its compression libraries from there, and would REJECT "
-    "WRITES that use snappy or zstd"
-)
+HARM = "fail to load its compression libraries, and REJECT WRITES that use snappy or zstd"
 WATCH_CLIENTS = "Only --watch-clients stops a roll with such failures: no health check sees them"
 ADVICE_IF_FULL = {
     Severity.REFUSAL: "Free some space there, or skip this check with --no-configuration-check",
@@ -39,9 +37,10 @@ ADVICE_IF_FULL = {
 }
 # These are never refused, because the roll may be the one that moves the directory.
 UNUSABLE = {
+    "low": "has almost no free space",  # whether the process uses it is not known
     "noexec": "is mounted noexec",
     "missing": "no longer exists",
-    "unwritable": "is no longer writable for its user",
+    "unwritable": "is no longer writable",
 }
 
 
@@ -52,7 +51,7 @@ class CompressionDirs:
     full: tuple[str, ...] = ()
     """Those in which its user has no room."""
     warnings: tuple[str, ...] = ()
-    """A warning for each one that is unusable for another reason."""
+    """A warning for each other one that may be unusable."""
     is_denied: bool = False
     """Whether the check lacked the privileges of the node's user."""
     skipped: Unchecked | None = None
@@ -79,12 +78,15 @@ def parse_compression_dirs(response: Pairs) -> CompressionDirs:
 
 def _describe_unusable(directory: str, result: str) -> str:
     return (
-        f"{directory} {UNUSABLE[result]}, {HARM}. Fix that before its turn, or name another "
-        "directory with -Djava.io.tmpdir=DIRECTORY in KAFKA_OPTS. If its next start already has "
-        f"another one, ignore this warning. {WATCH_CLIENTS}"
+        f"{directory} {UNUSABLE[result]}, so the node's next process may {HARM}. Fix that before "
+        "its turn, or name another directory with -Djava.io.tmpdir=DIRECTORY in KAFKA_OPTS. If its "
+        f"next start already has another one, ignore this warning. {WATCH_CLIENTS}"
     )
 
 
 def describe_full_dirs(directories: tuple[str, ...], severity: Severity) -> Problem:
-    text = f"there is no room in {' and '.join(directories)}, {HARM}. {ADVICE_IF_FULL[severity]}"
+    text = (
+        f"there is no room in {' and '.join(directories)}, so the node's next process would "
+        f"{HARM}. {ADVICE_IF_FULL[severity]}"
+    )
     return Problem(text, code="configuration-broken", is_urgent=True)

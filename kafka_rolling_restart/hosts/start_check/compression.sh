@@ -12,19 +12,31 @@ PROBE_LIMIT_S=5
 # check_compression: print `compression RESULT [DIRECTORY]` for each finding
 check_compression() (
     if [ -z "$is_owner" ]; then
-        say compression denied
+        skip_probe denied
         return
     fi
     mappings=$(as_owner "$PROBE_LIMIT_S" / grep -E -e "$UNPACKED_LIBRARY" "$process/maps")
     case $? in
         0) ;;
         1) return ;;
-        2) say compression hidden && return ;;
+        2) skip_probe hidden; return ;;
         *) say compression failed && return ;;
     esac
     say "$mappings" | sed -n 's|^[^/]*\(/.*\)/[^/]*$|\1|p' | sort -u | head -n 3 |
         while IFS= read -r directory; do judge_directory "$directory"; done
 )
+
+# skip_probe REASON: the loaded libraries are not known. Any login can still see whether the file system of
+# Java's temporary directory is full, which is enough for a warning.
+skip_probe() {
+    say compression "$1"
+    directory=$(say "$arguments" | sed -n 's/^-Djava[.]io[.]tmpdir=//p' | tail -n 1 | head -c 4096)
+    directory=$(absolute "$process" "${directory:-/tmp}")
+    as_owner 2 / stat -f -c '%S %b %a' -- "$directory" | {
+        read -r block_size blocks available && [ "$blocks" != 0 ] && # some file systems report no size
+            [ $((available * block_size)) -lt "$PROBE_BYTES" ] && say compression low "$directory"
+    }
+}
 
 # judge_directory DIRECTORY
 judge_directory() {

@@ -44,7 +44,7 @@ def describe_doubts(response: Pairs) -> tuple[str, ...]:
             exception = f"a unit that starts with it, such as {other_unit}, creates that path"
         elif key == "empty_doubt":
             reason = f"its properties file {dict(response).get('properties', '')} is empty"
-            exception = "its unit generates or mounts that file"
+            exception = "its unit generates or mounts that file, or overrides supply every setting"
         else:
             continue
         warnings.append(

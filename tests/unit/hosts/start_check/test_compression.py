@@ -52,13 +52,13 @@ class Host:
         assert list(self.temporary.iterdir()) == []
         return judge_configuration(output, Configuration())
 
-    def check_on_tmpfs(self, options):
+    def check_on_tmpfs(self, options, setup=""):
         unshare = "unshare --map-root-user --mount"
         trial = subprocess.run(f"{unshare} mount -t tmpfs none /tmp", shell=True, check=False)
         if trial.returncode:
             pytest.skip("this user cannot create a mount namespace")
         mount = f"mount -t tmpfs -o {options} none '{self.temporary}'"
-        return self.check(mount, shell=f"{unshare} sh -s")
+        return self.check(f"{mount}; {setup}", shell=f"{unshare} sh -s")
 
 
 @pytest.fixture
@@ -124,6 +124,16 @@ def test_process_that_cannot_be_inspected_is_not_called_sound(host):
 
     (host.process / "maps").unlink()
     assert host.check().compression == CompressionDirs(skipped=HIDDEN)
+
+
+@pytest.mark.parametrize(("size", "count"), [("1m", 1), ("3m", 0), ("0", 0)])
+def test_restricted_login_is_warned_of_a_full_temporary_directory(host, size, count):
+    setup = f"is_owner= arguments='-Djava.io.tmpdir={host.temporary}'"
+
+    result = host.check_on_tmpfs(f"size={size}", setup)  # 0 means no limit
+
+    assert [warning.is_urgent for warning in find_warnings(result)] == [True] * count
+    assert not result.compression.full
 
 
 def test_room_is_judged_again_while_kafkas_verdict_is_kept():

@@ -560,7 +560,7 @@ OLD_START = f"ExecStart=/TMP/old/{START_SCRIPT} /TMP/old/{PROPERTIES}"
     ids=["unit", "after a failed start", "init script", "no systemd"],
 )
 def test_empty_file_is_refused_with_one_reason(host, unit, is_stopped):
-    host.start_old_release(override="")
+    host.start_old_release(override="removed=1" if OLD_START in unit else "")
     host.write(f"old/{PROPERTIES}", "")
 
     result = host.check_unit(*unit, is_stopped=is_stopped)
@@ -570,23 +570,18 @@ def test_empty_file_is_refused_with_one_reason(host, unit, is_stopped):
 
 
 @pytest.mark.parametrize(
-    ("extra_line", "is_warned"),
-    [
-        ("ExecStartPre=/TMP/render", False),
-        ("ExecStartPre=/usr/bin/confd -onetime", True),
-        ("BindReadOnlyPaths=/etc/kafka:/opt/kafka/config:rbind", True),
-    ],
-    ids=["script that names the file", "unknown program", "bind mount"],
+    "extra_line",
+    ["ExecStartPre=/usr/bin/confd -onetime", "BindReadOnlyPaths=/etc/kafka:/opt/config:rbind"],
 )
-def test_empty_file_that_the_unit_may_replace_is_not_refused(host, extra_line, is_warned):
+def test_empty_file_that_the_unit_may_replace_is_an_urgent_warning(host, extra_line):
     host.start_old_release(override="")
     host.write(f"old/{PROPERTIES}", "")
 
-    result = host.check_unit(OLD_START, extra_line)
+    result = host.check_unit(f"{OLD_START} --override a=1", extra_line)
 
     assert not result.broken
     assert "is empty" in result.unchecked[0]
-    assert [warning.is_urgent for warning in find_warnings(result)] == [True] * is_warned
+    assert [warning.is_urgent for warning in find_warnings(result)] == [True]
 
 
 @pytest.mark.parametrize("is_stopped", effort([True], full=[False, True]))
