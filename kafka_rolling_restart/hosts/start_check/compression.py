@@ -15,8 +15,8 @@ COMPRESSION = "the room for the compression libraries"  # the subject of `Unchec
 HIDDEN = Unchecked(
     COMPRESSION,
     "the node's user cannot see which libraries its process has loaded. Its unit may have "
-    "AmbientCapabilities=, or another Group= than that user. In the second case, log in as root to "
-    "allow the check",
+    "AmbientCapabilities=, or a Group= that is not that user's primary group. In the second case, "
+    "log in as root to allow the check",
 )
 FAILED = Unchecked(
     COMPRESSION,

@@ -26,7 +26,7 @@ check_compression() (
         while IFS= read -r directory; do judge_directory "$directory"; done
 )
 
-# skip_probe REASON: the loaded libraries are not known. Any login can still see whether the file system of
+# skip_probe REASON: the loaded libraries are not known. A login can usually still see whether the file system of
 # Java's temporary directory is full, which is enough for a warning.
 skip_probe() {
     say compression "$1"
