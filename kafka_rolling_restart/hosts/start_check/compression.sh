@@ -18,8 +18,9 @@ check_compression() (
     mappings=$(as_owner "$PROBE_LIMIT_S" / grep -E -e "$UNPACKED_LIBRARY" "$process/maps")
     case $? in
         0) ;;
-        1) return ;;
+        1) return ;; # it has loaded neither
         2) skip_probe hidden; return ;;
+        127) return ;; # `say_missing_programs` reports what the host lacks
         *) say compression failed && return ;;
     esac
     say "$mappings" | sed -n 's|^[^/]*\(/.*\)/[^/]*$|\1|p' | sort -u | head -n 3 |

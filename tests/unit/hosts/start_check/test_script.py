@@ -183,6 +183,20 @@ def test_bad_setting_is_found_if_tmp_has_room_only_for_a_directory(node: FakeNod
     assert not full.exists()
 
 
+def test_missing_program_is_named_and_is_no_failure_of_the_compression_probe(
+    node: FakeNode,
+) -> None:
+    query = isolated_script(*node.configuration_query())
+    for use in ("timeout -s KILL", "base64 mktemp timeout"):
+        query = query.replace(use, use.replace("timeout", "missing-timeout"))
+
+    output = run_in_shell("sh", "sh -s", query).replace("missing-timeout", "timeout")
+    result = judge_configuration(output, Configuration())
+
+    assert "the host lacks `timeout`" in result.unchecked[0]
+    assert (result.failures, result.compression.skipped) == ((), None)
+
+
 def test_no_script_has_a_here_document_for_which_bash_needs_disk_space() -> None:
     assert "<<" not in query_script("container_configuration")
 
