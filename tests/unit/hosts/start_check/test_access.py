@@ -154,6 +154,13 @@ def test_missing_setpriv_is_not_taken_for_a_missing_path(host):
     assert "inaccessible" in host.send("disk_space", host.pid, "/missing")
 
 
+def test_warning_of_the_dynamic_loader_is_not_taken_for_a_failed_query(host):
+    def with_stale_preload(script):
+        return f"export LD_PRELOAD={host.directory}/removed.so\n{script}"
+
+    assert "inaccessible" in host.send("disk_space", host.pid, "/missing", edit=with_stale_preload)
+
+
 PRIVATE_PATHS = [("libs/kafka_2.13-4.4.0.jar", {}), ("libs", AS_NODE_USER)]
 
 

@@ -100,6 +100,18 @@ def test_unusable_file_system_is_only_an_urgent_warning(host, options, state):
     assert not result.compression.full
 
 
+def test_warnings_of_the_dynamic_loader_change_no_result(host):
+    stale_preload = f"export LD_PRELOAD={host.process}/removed.so"
+
+    assert host.check(stale_preload).compression == CompressionDirs()
+    assert host.check_on_tmpfs("size=1m", stale_preload).compression.full
+    (warning,) = find_warnings(host.check_on_tmpfs("noexec", stale_preload))
+    assert "noexec" in warning.text
+
+    host.before_each_write("exit 1")
+    assert host.check(stale_preload).compression == CompressionDirs(skipped=FAILED)
+
+
 def test_missing_directory_is_only_a_warning_and_none_if_systemd_creates_a_new_one(host):
     host.load(ZSTD, directory="/tmp")
     (host.process / "root").unlink()
