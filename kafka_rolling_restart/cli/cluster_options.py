@@ -175,9 +175,12 @@ def _as_arguments(key: str, value: object) -> list[str]:
         hint = f"did you mean {near}?" if near else "write a long option without its --"
         raise invalid(f"there is no such option; {hint}")
     if action.nargs == 0:
-        if str(value).lower() not in ("true", "yes", "on"):
-            raise invalid("must be true or omitted")
-        return [name]
+        may_be_implied = action.default is None  # so omitting it does not turn it off
+        if str(value).lower() in ("true", "yes", "on"):
+            return [name]
+        if may_be_implied and str(value).lower() in ("false", "no", "off"):
+            return [f"--no-{key}"]
+        raise invalid("must be true or false" if may_be_implied else "must be true or omitted")
     may_repeat = isinstance(action, argparse._AppendAction)
     values = value if isinstance(value, list) and may_repeat else [value]
     if len(values) > MAX_ITEMS:

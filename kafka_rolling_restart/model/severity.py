@@ -7,6 +7,12 @@ docs/reference/host-checks.rst has the same rule as a table.
 from dataclasses import dataclass
 from enum import Enum, auto
 
+# The way past a refusal, for the end of its message.
+SKIP_CHECK = (
+    "skip this check with --no-configuration-check, which also turns off the protection against "
+    "data loss"
+)
+
 
 class Fault(Enum):
     """The kind of a finding. The kinds differ in what may repair them."""

@@ -25,6 +25,12 @@ class SimulatedOffsets(BrokerOffsets):
         super().__init__(brokers)
         self._world = world
 
+    @property
+    def _is_idle(self) -> bool:
+        """Whether the run watches a cluster without clients, which the preflight may decide."""
+        schedule = self._world.schedule
+        return not schedule.has_clients and not schedule.watch_clients
+
     def _clients_now(self) -> Clients:
         clients = self._world.clients
         assert clients is not None, "--watch-clients needs a schedule that has clients"
@@ -35,6 +41,8 @@ class SimulatedOffsets(BrokerOffsets):
         self, topics: Collection[str] | None, address: Address, timeout: float
     ) -> dict[str, list[Leader]]:
         with self._client.open(address, timeout):
+            if self._is_idle:
+                return {}
             leaders = {
                 name: [Leader(log.leader, log.replicas[0]) for log in logs]
                 for name, logs in self._clients_now().topics.items()
@@ -64,7 +72,7 @@ class SimulatedOffsets(BrokerOffsets):
 
     def groups(self, broker_id: int, timeout: float) -> dict[str, bool]:
         with self._client.open(self._address_of(broker_id), timeout):
-            groups = self._clients_now().groups
+            groups = {} if self._is_idle else self._clients_now().groups
             return {name: True for name in groups if groups[name].offsets_log.leader == broker_id}
 
     def committed(

@@ -6,7 +6,7 @@ from typing import Any
 from kafka_rolling_restart.model.broker import Metrics
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress
-from kafka_rolling_restart.output.items import plain
+from kafka_rolling_restart.output.items import Entry, plain
 from kafka_rolling_restart.output.writer import STDERR, TERMINAL, Writer
 from tests.simulation.clock import WorldClock
 from tests.support.strict import StrictAttributes
@@ -83,3 +83,11 @@ class FakeReportFile(StrictAttributes):
     def flush(self, _patience: float = 2.0) -> bool:
         self.on_disk = self.latest
         return True
+
+
+class EntryRecorder(list):
+    """The entries that a `Report` has sent to its screen."""
+
+    def put(self, item):
+        if isinstance(item, Entry):
+            self.append(item)

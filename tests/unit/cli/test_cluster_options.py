@@ -257,6 +257,7 @@ metrics: no | invalid choice: 'no' (choose from
 stop-command: '' | is empty
 notify: echo f\ufffdr uns | invalid UTF-8: save the file as
 allow-cached-metrics: false | must be true or omitted
+watch-clients: never | must be true or false
 ssh-config: ~none-such-user/x | cannot determine the home directory
 no-confirm: true | applies to a single run
 broker-ids: 1,2 | applies to a single run
@@ -517,6 +518,15 @@ def test_watch_clients_can_be_enabled_in_the_cluster_file(tmp_path: Path, patter
     settings = build_setup(tmp_path).settings
     assert (settings.watch_clients, list(settings.ignore_clients)) == (True, ["batch-*", "reports"])
     assert not build_setup(tmp_path, "--no-watch-clients").settings.watch_clients
+
+
+@pytest.mark.parametrize("key", ["watch-clients", "elect-preferred-leaders"])
+def test_option_that_may_be_implied_can_be_declined_in_the_cluster_file(tmp_path, key):
+    write_cluster_file(tmp_path, f"\n        {key}: false")
+    name = key.replace("-", "_")
+
+    assert getattr(build_setup(tmp_path).settings, name) is False
+    assert getattr(build_setup(tmp_path, f"--{key}").settings, name) is True
 
 
 def test_clients_can_be_ignored_when_only_the_file_watches_them(tmp_path: Path) -> None:

@@ -5,10 +5,11 @@ from kafka_rolling_restart.model.changes import Change
 from kafka_rolling_restart.model.progress import Record
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.changes import group_changes
-from kafka_rolling_restart.output.items import Brief, Entry
+from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal import plan
 from kafka_rolling_restart.roll.findings import list_problems
+from tests.support.fakes.common import EntryRecorder
 
 BROKERS = {broker_id: Broker(broker_id, f"kafka{broker_id}") for broker_id in range(1, 1001)}
 
@@ -34,12 +35,6 @@ def test_thousand_brokers_with_their_own_values_take_a_few_lines():
         ("brokers 1-1000", ["A://HOST:9099", "rack1"]),
         ("broker 7", ["6"]),
     ]
-
-
-class EntryRecorder(list):
-    def put(self, item):
-        if isinstance(item, Entry):
-            self.append(item)
 
 
 def test_shared_warning_is_shown_once_and_no_secret_is_shown():
