@@ -136,17 +136,20 @@ def test_the_nagios_wrapper_translates_exit_codes(
 def test_java_check_before_kafka_4_needs_java_17(
     version: str, is_accepted: bool, tmp_path: Path
 ) -> None:
-    (command,) = set(re.findall("--before-stop '(java .*)'", manual.page("upgrade.rst")))
+    for_package, for_tarball = dict.fromkeys(
+        re.findall("--before-stop '(java .*)'", manual.page("upgrade.rst"))
+    )
     programs = {"java": f"echo 'openjdk version \"{version}\" 2024-04-16' >&2", "apt-get": "true"}
     for name, script in programs.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
         (tmp_path / name).chmod(0o700)
     environment = {"PATH": f"{tmp_path}:{os.defpath}"}
-    process = subprocess.run(
-        ["sh", "-c", command], env=environment, capture_output=True, timeout=10
-    )
 
-    assert (process.returncode == 0) == is_accepted
+    for command in (for_package, for_tarball):
+        process = subprocess.run(
+            ["sh", "-c", command], env=environment, capture_output=True, timeout=10
+        )
+        assert (process.returncode == 0) == is_accepted
 
 
 def command_lines() -> list[str]:
