@@ -5,7 +5,7 @@ tests/systemd/test_compression.py has real brokers.
 
 import pytest
 
-from kafka_rolling_restart.errors import ExitStatus
+from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal import plan
@@ -16,6 +16,7 @@ from tests.simulation.schedule import Schedule
 from tests.support.effort import effort
 from tests.support.fakes.common import EntryRecorder
 from tests.support.worlds.schedules import HEALTHY_BROKER
+from tests.support.worlds.single_restart import raising
 
 NOEXEC = "compression noexec /srv/tmp"
 SHORT_CHECKS = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
@@ -49,14 +50,17 @@ def test_roll_stops_at_the_first_broker_and_so_does_the_next_run():
     assert "--watch-clients" in world.ending.commands[-1]
 
     set_finding(world.machines[0], "")  # a process that has loaded no library is not probed
+    set_finding(world.machines[1], NOEXEC)
 
     assert world.run_cli(*SHORT_CHECKS).exit_code == ExitStatus.ENDED_EARLY
     assert (world.ending.code, set(world.stopped_ids)) == ("clients-stalled", {1})
+    assert FIRST_CAUSE in world.ending.message
 
 
 @pytest.mark.parametrize("has_clients", effort([False], full=[False, True]))
 def test_watched_roll_finishes_if_no_write_is_rejected(has_clients):
     world = make_world(has_clients=has_clients)
+    world.is_quiet = True
 
     assert world.run_cli("--broker-ids=1", *SHORT_CHECKS).exit_code == 0
     assert ("nothing to watch yet" in world.output) is not has_clients
@@ -111,6 +115,20 @@ def test_streak_that_is_too_short_for_the_implied_watch_gets_an_urgent_warning()
 
     (warning,) = world.lines_with("client-traffic")
     assert "will not protect the first restart" in warning
+    assert "MAY NOT STOP" in warning
+
+
+def test_unreadable_offsets_and_denied_elections_get_urgent_warnings():
+    world = make_world()
+    source = world.registry.offset_source()
+    source.leaders = raising(RegistryUnavailable("timed out"))
+    world.registry.offset_source = lambda: source
+    world.registry.elect_preferred = raising(RegistryUnavailable("not authorized"))
+    world.is_quiet = True
+
+    assert world.run_cli("--broker-ids=1", *SHORT_CHECKS).exit_code == 0
+    assert "cannot read the offsets" in world.output
+    assert world.lines_with("leaders-not-elected")
 
 
 def test_finding_that_appears_during_the_roll_stays_a_warning():
@@ -134,6 +152,7 @@ def test_advice_names_the_directory_only_for_the_broker_that_had_the_finding():
 
     for broker_id, is_named in ((1, True), (2, False)):
         stall = Stall(broker_id, since=0.0, topics=("orders",), groups=(), holds=True)
+        roll.clients.restore_hold(stall)
         assert (FIRST_CAUSE in advice(roll, [stall])) is is_named
 
 
