@@ -107,28 +107,33 @@ def test_clients_that_cannot_be_watched_get_an_urgent_warning_and_no_refusal():
     assert "NOTHING WILL STOP THE ROLL" in warning
 
 
-def test_streak_that_is_too_short_for_the_implied_watch_gets_an_urgent_warning():
-    world = make_world()
+@pytest.mark.parametrize(
+    ("finding", "options", "is_urgent"),
+    [(NOEXEC, [], True), (NOEXEC, ["--watch-clients"], True), ("", ["--watch-clients"], False)],
+)
+def test_short_streak_and_denied_elections_are_urgent_only_with_a_finding(
+    finding, options, is_urgent
+):
+    world = make_world(finding)
+    world.registry.elect_preferred = raising(RegistryUnavailable("not authorized"))
     world.is_quiet = True
 
-    plan_roll(world, "--check-count=2")
+    plan_roll(world, "--check-count=2", *options)
 
-    (warning,) = world.lines_with("client-traffic")
-    assert "will not protect the first restart" in warning
-    assert "MAY NOT STOP" in warning
+    assert ("will not protect the first restart" in world.output) is is_urgent
+    assert bool(world.lines_with("leaders-not-elected")) is is_urgent
 
 
-def test_unreadable_offsets_and_denied_elections_get_urgent_warnings():
+def test_unreadable_offsets_get_an_urgent_warning():
     world = make_world()
     source = world.registry.offset_source()
     source.leaders = raising(RegistryUnavailable("timed out"))
     world.registry.offset_source = lambda: source
-    world.registry.elect_preferred = raising(RegistryUnavailable("not authorized"))
     world.is_quiet = True
 
     assert world.run_cli("--broker-ids=1", *SHORT_CHECKS).exit_code == 0
     assert "cannot read the offsets" in world.output
-    assert world.lines_with("leaders-not-elected")
+    assert "MAY NOT STOP" in world.output
 
 
 def test_finding_that_appears_during_the_roll_stays_a_warning():
