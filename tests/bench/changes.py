@@ -13,6 +13,7 @@ from dataclasses import replace
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.hosts.base import Readiness
+from kafka_rolling_restart.hosts.start_check.response import Configuration
 from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
@@ -46,6 +47,7 @@ NEXT_SETTINGS = NextSettings(
 
 class FakeHost:
     machine = None
+    last_configuration = Configuration()
 
     def __init__(self, node_id):
         self._node_id = node_id
