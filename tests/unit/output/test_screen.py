@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from contextlib import redirect_stdout
 from dataclasses import replace
 from datetime import datetime, timezone
 from itertools import product
@@ -328,3 +329,9 @@ def test_view_uses_the_clock_of_the_run(monkeypatch: pytest.MonkeyPatch) -> None
 
     assert isinstance(screen, TerminalScreen)
     assert screen._now() == 28_800.0
+
+
+def test_live_view_survives_a_task_that_closes_stdout() -> None:
+    with terminal() as tty, open(os.devnull, "w") as stdout, redirect_stdout(stdout):
+        stdout.close()
+        assert tty.show(STOPPING)[0] == STOPPING_HEADLINE
