@@ -28,7 +28,12 @@ from kafka_rolling_restart.hosts.ssh.known_hosts import (
     Printed,
     Trust,
 )
-from kafka_rolling_restart.hosts.ssh.login import Credentials, Transport, log_in_without_credentials
+from kafka_rolling_restart.hosts.ssh.login import (
+    AgentUnavailable,
+    Credentials,
+    Transport,
+    log_in_without_credentials,
+)
 from kafka_rolling_restart.local_system import limit_unacknowledged_time
 from kafka_rolling_restart.network import Names, connect
 
@@ -331,7 +336,9 @@ class Connecting:
         elif target.proxy_command:
             output = f", which printed: {self.links.messages}" if self.links.messages else ""
             reason = f"{reason}; by `{target.proxy_command}`{output}"
-        return SshError(f"{self._place(target)}: {reason}. Try: `{target.typed()} true`", code=code)
+        if not isinstance(error, AgentUnavailable):  # ssh would work with the next login's agent
+            reason += f". Try: `{target.typed()} true`"
+        return SshError(f"{self._place(target)}: {reason}", code=code)
 
     def _incompatible(self, target: Target, error: str) -> SshError:
         for word, (setting, known) in ALGORITHMS.items():

@@ -43,6 +43,10 @@ PASSWORD_EXCLUDED = (
 )
 
 
+class AgentUnavailable(paramiko.AuthenticationException):
+    """A login has failed without the keys of the SSH agent, which does not respond."""
+
+
 @dataclass(frozen=True)
 class Offer:
     """A key that may be tried."""
@@ -99,8 +103,10 @@ class Credentials:
         the last host gets the password, never a jump host."""
         attempts = _Attempts()
         allowed: Sequence[str] = ()
+        is_agent_unavailable = False
         if PUBLIC_KEY in target.methods:
             with closing(_Agent(target.agent)) as agent:
+                is_agent_unavailable = bool(target.agent) and not agent.has_responded
                 offers = self._offers(target, agent.get_keys())
                 allowed = _offer_keys(transport, target.user, offers, attempts)
         if self._password and is_last:
@@ -116,6 +122,13 @@ class Credentials:
                 reasons = self._explain_missing_factor(target, attempts, allowed, is_last)
             else:
                 reasons = self._explain_refusal(transport, target, attempts, allowed)
+                may_accept_key = not allowed or PUBLIC_KEY in allowed
+                if is_agent_unavailable and may_accept_key:
+                    raise AgentUnavailable(
+                        f"{'; '.join(reasons)}. The SSH agent at {target.agent} does not respond: "
+                        "a forwarded agent ends with its SSH connection. Use a key file "
+                        "(IdentityFile), or an agent that runs on this machine"
+                    )
             raise paramiko.AuthenticationException("; ".join(reasons))
 
     def _offers(self, target: Target, agent_keys: Sequence[Any]) -> list[Offer]:
@@ -428,12 +441,14 @@ class _Agent(AgentSSH):
 
     def __init__(self, path: str) -> None:
         super().__init__()
+        self.has_responded = False
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         connection.settimeout(AGENT_TIMEOUT_S)
         try:
             connection.connect(path)
             self._connect(connection)
             connection.settimeout(None)  # somebody may have to touch a security key
+            self.has_responded = True
         except (OSError, paramiko.SSHException):
             connection.close()
 

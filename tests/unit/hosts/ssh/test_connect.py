@@ -379,3 +379,15 @@ def test_login_reaches_the_accepted_method_with_one_service_request(target, tmp_
         SshHost(target, access, Clock()).connect().close()
 
     assert server.attempts == attempts
+
+
+def test_agent_that_has_gone_is_named_if_the_login_fails(target: Target, tmp_path: Path) -> None:
+    target = replace(target, agent=str(tmp_path / "agent"))
+    credentials = Credentials(Secrets(environ={}, ask=None), Passwords())
+    with pytest.raises(SshError) as raised:
+        SshHost(target, Access(credentials, shell="/bin/sh", warn=print_warning), Clock()).connect()
+
+    assert raised.value.code == "login-refused"
+    assert f"agent at {target.agent} does not respond: a forwarded agent" in str(raised.value)
+    assert "Try:" not in str(raised.value)
+    log_in(target).close()  # a password still works

@@ -586,3 +586,14 @@ def test_key_as_the_second_factor_is_not_reported_as_unavailable(tmp_path, passw
     passwords = Passwords(ssh=Secret(password) if password else None)
 
     assert login_error(RequiresPasswordAndThenKey(), host, passwords).startswith(beginning)
+
+
+def test_agent_is_blamed_only_if_it_is_gone_and_might_have_helped(tmp_path, agent) -> None:
+    def is_blamed(socket_path: str, *server_methods: str) -> bool:
+        target = replace(make_target(), agent=socket_path)
+        return "SSH agent" in login_error(FakeTransport(*server_methods), target)
+
+    assert is_blamed(str(tmp_path / "gone"), PUBLIC_KEY)
+    assert not is_blamed(str(tmp_path / "gone"), "gssapi-with-mic")
+    assert not is_blamed(agent, PUBLIC_KEY)
+    assert not is_blamed("", PUBLIC_KEY)
