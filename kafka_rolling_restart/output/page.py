@@ -92,6 +92,8 @@ class PageFile(LiveFile):
                     del self.points[-1]  # a straight line needs only its two ends
                 self.points.append((snapshot.counted_at, snapshot.under_replicated))
         for record in progress.records:
+            if self.start_at.get(record.broker.id, 0.0) < (record.stopped_at or 0.0):
+                self.start_at.pop(record.broker.id, None)  # that start followed an earlier stop
             if record.step is Step.STARTING:
                 self.start_at.setdefault(record.broker.id, progress.now)
 
@@ -124,7 +126,9 @@ class PageFile(LiveFile):
             how_far=describe_roll(progress, until),
             axis=axis,
             touched=touched,
-            brokers=result_table(progress.records, is_over=outcome is not None),
+            brokers=result_table(
+                progress.records, is_over=outcome is not None, missing=progress.missing
+            ),
             changes=group_changes(progress.records),
             highest=highest,
             curve=curve(self.points, axis, highest),
@@ -189,7 +193,11 @@ def spans(record: Record, start_at: float | None, now: float) -> list[tuple[str,
     ``start_at`` is when the start command was sent."""
     begins = (record.stopped_at, record.gone_at, start_at, record.back_at, record.healthy_at)
     known = [(phase, at) for phase, at in zip(PHASES, begins, strict=True) if at is not None]
-    last = now if record.recovered_at is None else record.recovered_at
+    # If a broker was stopped twice, only the phases since the second stop are drawn.
+    known = [(phase, at) for phase, at in known if at >= (record.stopped_at or 0.0)]
+    last = now
+    if record.healthy_at is not None and record.recovered_at is not None:
+        last = record.recovered_at
     if record.state is State.PENDING:  # it did not stop
         last = 0.0
     ends = [*(at for _, at in known[1:]), last]

@@ -344,3 +344,17 @@ def test_a_broker_has_its_present_state_during_the_run_and_its_result_at_the_end
 
     assert table.marks[0].sign == sign
     assert table.rows[0][2] == result
+
+
+def test_folded_row_says_that_its_nodes_are_not_in_the_plan() -> None:
+    rows = [PlanRow("not in plan", broker, since="", role="", finding="ok") for broker in BROKERS]
+    assert ("not in plan", "6...998") in [row[:2] for row in plan_table(rows).rows]
+
+
+def test_broker_that_is_not_well_is_not_folded_into_a_row_of_restarted_ones() -> None:
+    records = [Record(broker, State.RESTARTED) for broker in BROKERS[:30]]
+    during_run = result_table(records, is_over=False, missing={15})
+    records[14] = replace(records[14], final_finding="may be DOWN")
+
+    assert during_run.rows[14][:3] == ("15", "n15", "problem")
+    assert result_table(records).rows[14][:3] == ("15", "n15", "restarted, may be DOWN")

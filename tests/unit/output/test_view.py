@@ -369,7 +369,7 @@ def test_a_controller_that_was_stopped_since_the_last_check_is_not_shown_as_one(
 def test_each_broker_state_has_its_mark(record: Record, label: str) -> None:
     assert mark_of(record, missing=()).word == label
     # A broker that is missing from the last check has a problem, unless it is restarting.
-    label_if_missing = "problem" if label in ("pending", "restarted") else label
+    label_if_missing = "problem" if label in ("pending", "catching up", "restarted") else label
     assert mark_of(record, missing={1}).word == label_if_missing
 
 

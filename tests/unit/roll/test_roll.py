@@ -186,3 +186,13 @@ def test_progress_numbers_stay_in_order_if_the_quorum_leader_moves() -> None:
     positions_and_ids = re.findall(r"(\d)/3 broker (\d) .*: stopping it", output)
     assert positions_and_ids == [("1", "2"), ("2", "1"), ("3", "3")]
     assert "before broker 3 (n3), which now leads the quorum" in output
+
+
+def test_check_from_before_its_return_does_not_make_a_broker_missing(world) -> None:
+    roll = world.roll
+    mark_stopping(roll, broker_ids=[1])
+    roll.mark_missing({1, 2}, back=())
+
+    roll.mark_back(roll.brokers[1], roll.watch.known_jvm(1), world.clock.now())
+
+    assert roll.progress.snapshot.missing == {2}
