@@ -59,6 +59,8 @@ def page_of(items):
 def test_broker_that_dies_during_its_health_checks_is_a_problem():
     crash = Fault(FaultKind.CRASHES, node_index=0, after_stop=1, delay_s=25.0)
     waiting = moments_of(items_of_roll(check_count=12, faults=(crash,)), Step.WAITING)
+    # Leave out the end of the run, which records the broker as down.
+    waiting = [progress for progress in waiting if not progress.stopped]
 
     assert any("◐ 1 catching up" in map_of(progress) for progress in waiting)
     assert "! 1  ○ 2" in map_of(waiting[-1])
