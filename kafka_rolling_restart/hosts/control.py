@@ -156,10 +156,13 @@ class Control:
         while True:
             self._clock.sleep(POLL_INTERVAL_S)
             seconds = self._clock.now() - began
-            with suppress(SshError):  # the host is still rebooting
+            failure = f"the host has not rebooted {seconds:.0f} s after `{line}`"
+            try:
                 if self._read_boot_id() != old_boot_id:
                     self.prepare()
                     return CommandResult(line, 0, f"the host rebooted in {seconds:.0f} s", seconds)
+            except SshError as error:  # the host is probably still rebooting
+                failure = f"cannot check the host {seconds:.0f} s after `{line}`: {error}"
             try:
                 if command.ended and (refused := command.result()).status:
                     return refused
@@ -167,8 +170,7 @@ class Control:
                 if not error.sent:
                     raise
             if seconds > limit:
-                text = f"the host has not rebooted {seconds:.0f} s after `{line}`"
-                raise SshError(text, sent=True, code="task-failed")
+                raise SshError(failure, sent=True, code="task-failed")
 
     def _read_boot_id(self) -> str:
         output = self._queries.send(QUERY_TIMEOUT_S, "process", 1)

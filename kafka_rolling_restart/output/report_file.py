@@ -184,13 +184,16 @@ def _record(run: Run, record: Record) -> dict[str, Any]:
     def timestamp_of(moment: float | None) -> str | None:
         return None if moment is None else _timestamp(run.wall(moment))
 
+    gone_at = record.gone_at
+    if (gone_at or 0.0) < (record.stopped_at or 0.0):  # that was after an earlier stop
+        gone_at = None
     healthy = timestamp_of(record.healthy_at)
     healthy_after_s = _rounded(record.healthy_after_s)
     return {
         "state": record.state.value,
         "complete": record.complete,
         "stopped": timestamp_of(record.stopped_at),
-        "gone": timestamp_of(record.gone_at),
+        "gone": timestamp_of(gone_at),
         "back": timestamp_of(record.back_at),
         "healthy": healthy,
         "whole": healthy,

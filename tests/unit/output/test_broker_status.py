@@ -56,6 +56,13 @@ def page_of(items):
     return page
 
 
+def assert_first_result_is_a_problem(items, result):
+    sheet = last(Sheet, items)
+    assert (sheet.table.marks[0], sheet.table.rows[0][2]) == (PROBLEM, result)
+    assert sheet.lines[0].text.startswith(f"report: {result}")
+    assert f"! {result}" in text_of(page_of(items).text())
+
+
 def test_broker_that_dies_during_its_health_checks_is_a_problem():
     crash = Fault(FaultKind.CRASHES, node_index=0, after_stop=1, delay_s=25.0)
     waiting = moments_of(items_of_roll(check_count=12, faults=(crash,)), Step.WAITING)
@@ -86,34 +93,31 @@ def test_broker_that_dies_before_its_batch_is_back_is_a_problem():
 
 
 @pytest.mark.parametrize(
-    ("fault_kinds", "index", "result"),
+    "fault_kinds",
     [
         pytest.param(
             (FaultKind.REGISTRY_UNREACHABLE, FaultKind.PROXY_DOWN),
-            0,
-            "restarted, may be DOWN",
             id="unknown",
         ),
-        pytest.param(
-            (FaultKind.RESTARTED_EXTERNALLY,), 0, "restarted, may be DOWN", id="stopped by others"
-        ),
-        pytest.param((FaultKind.CRASHES,), 1, "not restarted, unavailable", id="never stopped"),
+        pytest.param((FaultKind.RESTARTED_EXTERNALLY,), id="stopped by others"),
     ],
 )
-def test_results_agree_with_the_final_check(fault_kinds, index, result):
+def test_results_agree_with_the_final_check(fault_kinds):
     faults = tuple(
-        Fault(kind, node_index=index, after_stop=1, delay_s=40.0, duration_s=900.0)
+        Fault(kind, node_index=0, after_stop=1, delay_s=40.0, duration_s=900.0)
         for kind in fault_kinds
     )
     signals = ()
     if FaultKind.RESTARTED_EXTERNALLY in fault_kinds:  # end the run during that shutdown
         signals = (Signal(after_stop=1, delay_s=40.01),)
     items = items_of_roll(check_count=12, faults=faults, signals=signals)
-    sheet = last(Sheet, items)
 
-    assert (sheet.table.marks[index], sheet.table.rows[index][2]) == (PROBLEM, result)
-    assert sheet.lines[index].text.startswith(f"report: {result}")
-    assert f"! {result}" in text_of(page_of(items).text())
+    assert_first_result_is_a_problem(items, "restarted, may be DOWN")
+
+
+def test_broker_that_dies_before_any_stop_is_a_problem_in_the_results():
+    items = items_of_roll(faults=(Fault(FaultKind.CRASHES, node_index=0, delay_s=1.0),))
+    assert_first_result_is_a_problem(items, "not restarted, missing at the last check")
 
 
 def test_times_of_a_broker_that_is_stopped_again_count_from_the_second_stop():
@@ -130,7 +134,7 @@ def test_times_of_a_broker_that_is_stopped_again_count_from_the_second_stop():
         for progress in (while_down, at_end)
     )
 
-    assert (down["back"], down["down_s"]) == (None, None)
+    assert (down["gone"], down["back"], down["down_s"]) == (None, None, None)
     assert (back["healthy"], back["healthy_after_s"]) == (None, None)
     assert back["down_s"] > 0
     phases = spans(at_end.records[0], page_of(items).start_at[1], at_end.now)

@@ -388,6 +388,21 @@ def test_reboot_is_over_when_the_host_has_another_boot_id(
     assert boot_ids == []
 
 
+def test_reboot_that_times_out_gives_the_reason_why_the_login_fails() -> None:
+    clock = WorldClock()
+    rebooted_at = clock.now() + 8.0
+
+    class RefusingShell(FakeShell):
+        def run(self, command: str, limit: float, **options: Any) -> CommandResult:
+            if clock.now() > rebooted_at:
+                raise SshError("the SSH agent does not respond", code="login-refused")
+            return CommandResult(command, status=0, answer="boot old\nend", seconds=0.0)
+
+    host = Host(RefusingShell(), "stop", "start", while_stopped={REBOOT: "reboot"}, clock=clock)
+    with pytest.raises(SshError, match="cannot check the host .*: the SSH agent does not respond"):
+        host.run_while_stopped(REBOOT, limit=60)
+
+
 def test_boot_is_seen_while_the_connection_of_the_reboot_command_still_hangs() -> None:
     """The reboot command hangs for 600 s, but queries show a new boot id after 20 s."""
     clock = WorldClock()
