@@ -117,7 +117,13 @@ def test_results_agree_with_the_final_check(fault_kinds):
 
 def test_broker_that_dies_before_any_stop_is_a_problem_in_the_results():
     items = items_of_roll(faults=(Fault(FaultKind.CRASHES, node_index=0, delay_s=1.0),))
-    assert_first_result_is_a_problem(items, "not restarted, missing at the last check")
+    assert_first_result_is_a_problem(items, "not restarted, unavailable")
+
+
+def test_results_blame_no_pending_broker_if_the_tool_loses_its_network():
+    cut = Fault(FaultKind.REGISTRY_UNREACHABLE, delay_s=1.0, duration_s=900.0)
+    sheet = last(Sheet, items_of_roll(registry=KRAFT, faults=(cut,)))
+    assert [row[2] for row in sheet.table.rows] == ["not restarted"] * 2
 
 
 def test_times_of_a_broker_that_is_stopped_again_count_from_the_second_stop():
