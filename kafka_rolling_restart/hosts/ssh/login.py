@@ -44,7 +44,7 @@ PASSWORD_EXCLUDED = (
 
 
 class AgentUnavailable(paramiko.AuthenticationException):
-    """A login has failed without the keys of the SSH agent, which does not respond."""
+    """A login had nothing to offer but the keys of the SSH agent, which does not respond."""
 
 
 @dataclass(frozen=True)
@@ -123,7 +123,12 @@ class Credentials:
             else:
                 reasons = self._explain_refusal(transport, target, attempts, allowed)
                 may_accept_key = not allowed or PUBLIC_KEY in allowed
-                if is_agent_unavailable and may_accept_key:
+                if is_agent_unavailable and may_accept_key and attempts.refused:
+                    reasons.append(
+                        f"the SSH agent at {target.agent} does not respond, which matters only if "
+                        "the login needs one of its keys"
+                    )
+                elif is_agent_unavailable and may_accept_key:
                     raise AgentUnavailable(
                         f"{'; '.join(reasons)}. The SSH agent at {target.agent} does not respond: "
                         "a forwarded agent ends with its SSH connection. Use a key file "

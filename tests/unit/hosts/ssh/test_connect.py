@@ -391,3 +391,21 @@ def test_agent_that_has_gone_is_named_if_the_login_fails(target: Target, tmp_pat
     assert f"agent at {target.agent} does not respond: a forwarded agent" in str(raised.value)
     assert "Try:" not in str(raised.value)
     log_in(target).close()  # a password still works
+
+
+def test_stale_agent_is_only_a_possible_cause_if_a_key_file_was_refused(
+    target, tmp_path, monkeypatch
+) -> None:
+    monkeypatch.setattr(FakeSshd, "get_allowed_auths", lambda _self, _user: "publickey")
+    key_file = tmp_path / "key"
+    paramiko.ECDSAKey.generate().write_private_key_file(str(key_file))
+    target = replace(target, agent=str(tmp_path / "agent"), keys=(key_file,))
+    credentials = Credentials(Secrets(environ={}, ask=None), Passwords())
+    credentials.open([target])
+    with pytest.raises(SshError) as raised:
+        SshHost(target, Access(credentials, shell="/bin/sh", warn=print_warning), Clock()).connect()
+
+    assert raised.value.code == "login-refused"
+    assert f"agent at {target.agent} does not respond, which matters only if" in str(raised.value)
+    assert "Try: `ssh " in str(raised.value)
+    assert "Use a key file" not in str(raised.value)
