@@ -126,6 +126,12 @@ def test_results_blame_no_pending_broker_if_the_tool_loses_its_network():
     assert [row[2] for row in sheet.table.rows] == ["not restarted"] * 2
 
 
+def test_only_other_broker_is_not_blamed_if_the_tool_loses_its_network_after_a_restart():
+    cut = Fault(FaultKind.REGISTRY_UNREACHABLE, after_stop=2, delay_s=20.0, duration_s=900.0)
+    items = items_of_roll(registry=KRAFT, combined=True, check_count=6, faults=(cut,))
+    assert last(Sheet, items).table.rows[2][2] == "not restarted"
+
+
 def test_times_of_a_broker_that_is_stopped_again_count_from_the_second_stop():
     """Broker 2's stop command also stops broker 1, which has been restarted already."""
     stops_both = BrokerBehaviour(stop=CommandBehaviour(exits_after_s=3.0, stops_nodes=ALL_NODES))
