@@ -17,6 +17,8 @@
    7. pause (--pause), or prompt again (--canary).
 6. Wait until the cluster is healthy. Report.
 
+After each wait for health, the run stops if a node that it restarted has crashed since.
+
 --health has its own runbook, in ``cli/health.py``.
 """
 
@@ -46,7 +48,7 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal import keyboard
 from kafka_rolling_restart.output.writer import STDOUT, Sink, Writer
 from kafka_rolling_restart.registry.base import Registry, RunLock
-from kafka_rolling_restart.roll import clients, lockouts, marker, open_checks, plan
+from kafka_rolling_restart.roll import clients, crashes, lockouts, marker, open_checks, plan
 from kafka_rolling_restart.roll.batch.batch import restart_batch
 from kafka_rolling_restart.roll.batch.tasks import run_post_start_tasks
 from kafka_rolling_restart.roll.certificates import require_valid_certificates
@@ -263,12 +265,14 @@ def _restart_plan(roll: Roll) -> None:
         roll.report.say("no brokers left to restart")
     roll.update_progress(began=roll.clock.now())  # the prompt may have waited a long time
     try:
-        _restart_batches(roll)
+        with crashes.watching(roll):
+            _restart_batches(roll)
     finally:
         clients.end_run(roll)
         lockouts.prepare_resume(roll)
     # 6. Only needed if tasks came after the last wait.
     renew_health(roll)
+    crashes.require_no_crashes(roll, checks_all=True)
     require_complete(roll)
     forget_removed(roll)
     lockouts.end_ignored(roll)

@@ -58,6 +58,11 @@ class Listeners:
         self._usual_s = MAX_USUAL_PING_S  # the shortest time in which all have responded
 
     @property
+    def reached(self) -> frozenset[int]:
+        """The brokers whose listeners have responded during this run."""
+        return self._reached
+
+    @property
     def limit_s(self) -> float:
         """The timeout of a ping, in a health check and before a stop alike."""
         return PAUSE_THRESHOLD_S + self._usual_s

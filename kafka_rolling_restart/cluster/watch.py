@@ -401,6 +401,19 @@ class ClusterWatch:
             return {}
         return {node: members[node] for node in members if node not in before | after}
 
+    def find_away(self, ids: Collection[int]) -> set[int]:
+        """Return which of these nodes do not respond on their listeners. Those that cannot be
+        pinged are judged by their membership. The health checks are not affected."""
+        pinged = self.listeners.reached.intersection(ids)
+        away = set()
+        if pinged:
+            statuses = self.registry.serving(pinged, OTHERS_TIMEOUT_S)
+            away |= {node_id for node_id in pinged if not statuses[node_id].serves}
+        if others := set(ids) - pinged:
+            members = self.registry.observe(others, OTHERS_TIMEOUT_S)
+            away |= {node_id for node_id in others if members[node_id].is_absent}
+        return away
+
     def sleep_until_next_check(
         self, seconds: float, recovering: Collection[int] = ()
     ) -> Verdict | None:

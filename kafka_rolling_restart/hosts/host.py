@@ -251,6 +251,10 @@ class Host:
     def status_by_hand(self) -> str:
         return self._prober.status_by_hand()
 
+    @property
+    def unit_events_by_hand(self) -> str:
+        return self._prober.unit_events_by_hand()
+
     # The configuration
 
     def read_configuration(self, jvm: Jvm | None) -> Configuration:

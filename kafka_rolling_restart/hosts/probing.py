@@ -254,10 +254,15 @@ class Prober:
         query = ("log",) if self._log_command else self._node.container.log_query()
         return self._queries.send_briefly(LOG_TIMEOUT_S, *query, *arguments)
 
-    def _journal_by_hand(self) -> str:
+    def _journal_by_hand(self, options: str = "-n 100") -> str:
         sudo = "" if self._node.privileges.is_root else "sudo "
         unit = self._node.process_query.unit
-        return f"{self._node.shell.typed(terminal=True)} {sudo}journalctl -u {unit} -n 100"
+        return f"{self._node.shell.typed(terminal=True)} {sudo}journalctl -u {unit} {options}"
+
+    def unit_events_by_hand(self) -> str:
+        """Return a command that shows how the unit's last runs ended. It leaves out Kafka's own
+        lines, of which each start logs hundreds."""
+        return self._journal_by_hand("-t systemd -n 20")
 
     def status_by_hand(self) -> str:
         """Return a command for an operator to see whether a start works."""

@@ -10,6 +10,7 @@ from kafka_rolling_restart.model.broker import Broker, count_by_kind, counted, n
 from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Problem, some
 from kafka_rolling_restart.roll.clients import describe_canary_traffic
+from kafka_rolling_restart.roll.crashes import require_no_crashes
 from kafka_rolling_restart.roll.plan import minimum_s
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import wait_for_health
@@ -74,25 +75,28 @@ def require_open_window(roll: Roll, batch: Sequence[Broker]) -> None:
 
 
 def _ask_after_canaries(roll: Roll) -> None:
-    summary = _describe_canaries(roll) + _describe_leadership(roll) + describe_canary_traffic(roll)
+    require_no_crashes(roll, checks_all=True)
+    traffic = _describe_leadership(roll) + describe_canary_traffic(roll)
     roll.pace = replace(roll.pace, canary=0)  # so the next command does not ask again
     began = roll.clock.now()
     answer = None
     if roll.ask is not None:
         roll.enter(Step.HELD)
         roll.update_progress(detail="answer the prompt in the terminal")
-        roll.report.say(summary, keep=True)
+        roll.report.say(_describe_canaries(roll) + traffic, keep=True)
         prompt = f"Restart the other {count_by_kind(roll.pending)}? [y/N]"
         if len(roll.pending) == 1:
             prompt = f"Also restart {roll.pending[0]}? [y/N]"
         with _watching(roll):
             answer = roll.ask(prompt)
+        if not answer:  # otherwise, the checks before the next stop cover the time of the prompt
+            require_no_crashes(roll)
     if not answer:
         require_open_window(roll, roll.pending)
         reason = "Restarting the remaining nodes was not confirmed"
         if answer is None:
             reason = "Stopping here: cannot prompt for confirmation to continue (--canary)"
-        raise EndedEarly(f"{summary}. {reason}", code="canary-done")
+        raise EndedEarly(f"{_describe_canaries(roll)}{traffic}. {reason}", code="canary-done")
     _record_pause(roll, began)
 
 
@@ -109,7 +113,10 @@ def _describe_canaries(roll: Roll) -> str:
         f"{up_to}{healthy} after the stop"
     )
     unclean = [record.broker for record in records if record.was_clean is False]
-    return f"{text}; {names(unclean)} had an unclean shutdown" if unclean else text
+    if unclean:
+        text += f"; {names(unclean)} had an unclean shutdown"
+    problems = [f"{record.broker} {record.problem}" for record in records if record.problem]
+    return "; ".join([text, *problems])
 
 
 def _describe_leadership(roll: Roll) -> str:

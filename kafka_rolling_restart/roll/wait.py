@@ -14,6 +14,7 @@ from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Health, Verdict, some
 from kafka_rolling_restart.roll import open_checks
 from kafka_rolling_restart.roll.clients import STALLED, ClientChecks
+from kafka_rolling_restart.roll.crashes import require_no_crashes
 from kafka_rolling_restart.roll.failed_disks import describe_failed_disks, warn_of_failed_disks
 from kafka_rolling_restart.roll.leaders import (
     WITHOUT_ELECTIONS,
@@ -30,6 +31,7 @@ from kafka_rolling_restart.text import roughly
 # is capped at the same value.
 HEALTH_AGE_MARGIN_S = 10.0
 LOST_LEADERSHIPS = 3  # the run stops if a restarted broker loses its leadership this often
+BROKEN_STREAKS = 2  # after so many, a wait checks for crashes whenever the cluster is healthy again
 LONG_CATCH_UP_S = 3 * 3600.0  # a longer estimate gets a warning
 RELIABLE_ESTIMATE_S = 120.0  # replication may start slowly, so earlier estimates get no warning
 CHECK_LAG = "Check the logs, the network and the disks of the lagging brokers"
@@ -52,6 +54,9 @@ def check(roll: Roll, postponed: Collection[int] = ()) -> Verdict:
     that is new."""
     watch = roll.watch
     verdict = watch.check(_position(roll, postponed))
+    if verdict.snapshot and verdict.snapshot.missing:
+        restarted_ids = {node.id for node in roll.done}
+        roll.new_processes.suspects.update(verdict.snapshot.missing & restarted_ids)
     if watch.blocking_broker_id is not None:  # its disk may have failed since the plan
         warn_of_failed_disks(roll, watch.last_state)
     if watch.ignored_partitions:
@@ -71,9 +76,12 @@ def wait_for_health(
     will_be_repeated: Callable[[], bool] = lambda: False,
 ) -> bool:
     """Wait until the cluster is healthy by the rule, by default that of the options. Return whether
-    a check found it unhealthy. The partitions must also tolerate the stop of the ``postponed``
-    nodes. For ``before_streak``, see `wait_until_healthy`. After a wait that
-    ``will_be_repeated``, the restarted brokers have not recovered yet."""
+    a check found it unhealthy, or the last check is stale already. Raises `EndedEarly` if a
+    restarted node has crashed.
+
+    The partitions must also tolerate the stop of the ``postponed`` nodes. For ``before_streak``,
+    see `wait_until_healthy`. After a wait that ``will_be_repeated``, the restarted brokers have not
+    recovered yet."""
     rule = rule or roll.rule
     streak_began = roll.clock.now()
     # each verdict, with the number of under-replicated partitions at that time
@@ -118,7 +126,7 @@ def wait_for_health(
             roll.clock,
             report,
             rest,
-            before_streak,
+            _with_check_for_crashes(roll, before_streak),
             roll.pace.window,
         )
     except NeverHealthy as error:
@@ -134,9 +142,27 @@ def wait_for_health(
         wait_for_health(roll, rule, postponed, before_streak, will_be_repeated)
         return True
     roll.watch.record_healthy_streak(healthy_at)
+    streak_ended = roll.clock.now()
     if not will_be_repeated():
         _record_recovery(roll, clients, streak_began)
-    return any(verdict.health is Health.UNHEALTHY for verdict, _ in verdicts)
+        require_no_crashes(roll)
+    is_stale = roll.clock.now() - streak_ended > HEALTH_AGE_MARGIN_S  # a login may take that long
+    return is_stale or any(verdict.health is Health.UNHEALTHY for verdict, _ in verdicts)
+
+
+def _with_check_for_crashes(roll: Roll, before_streak: Callable[[], bool]) -> Callable[[], bool]:
+    """Extend ``before_streak`` for one wait: nodes that keep crashing may never allow a whole
+    streak. The first streaks run to their end, so that clients and data are verified too."""
+    streaks = 0
+
+    def begin_streak() -> bool:
+        nonlocal streaks
+        if streaks >= BROKEN_STREAKS and roll.new_processes.suspects:
+            require_no_crashes(roll)
+        streaks += 1
+        return before_streak()
+
+    return begin_streak
 
 
 def _note_blips(roll: Roll, verdict: Verdict) -> None:
@@ -244,7 +270,7 @@ def renew_health(roll: Roll, had_streak: bool = False) -> bool:
     """
     age = roll.clock.now() - roll.watch.healthy_at
     max_age = min(roll.rule.interval, HEALTH_AGE_MARGIN_S) + HEALTH_AGE_MARGIN_S
-    if age <= max_age and not roll.watch.is_health_invalidated:
+    if age <= max_age and not roll.watch.is_health_invalidated and not roll.new_processes.suspects:
         return False
     if age > max(max_age, roll.rule.streak_s) and not had_streak:
         return wait_for_health(roll)

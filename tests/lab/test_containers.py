@@ -1,13 +1,21 @@
 """Rolls of real nodes in podman containers."""
 
 import json
+import os
 import shlex
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.support.clusters.lab_rolls import roll
+from tests.support.clusters.lab_rolls import (
+    QUICK_CHECKS,
+    ROLL_TIMEOUT,
+    followers_of,
+    leader_of,
+    roll,
+)
 from tests.support.readers.manual import recipe_block
 
 from .cache import LabCache
@@ -183,3 +191,29 @@ def test_temporary_container_needs_a_start_that_runs_a_new_one(
 
     assert result.exit_code == 0, result.output
     assert "[command-cannot-work]" not in result.output
+
+
+def test_second_restart_by_the_restart_policy_stops_the_roll(
+    container_lab: ContainerLab, lab_cache: LabCache
+) -> None:
+    """Nothing on the host shows why podman has started a container again."""
+    lab_cache.discard_after_test()
+    followers = followers_of(container_lab)  # the leader is restarted last
+    for host in followers:
+        host.stop()
+        host.podman("rm", "kafka")
+        host.podman("run", "--detach", "--restart=on-failure", *host.create_arguments)
+        container_lab.wait_healthy()
+    leader = leader_of(container_lab)
+    leader_pid = leader.pid
+
+    run = container_lab.launch(*QUICK_CHECKS, *COMMANDS, "--check-count", "20")
+    for host in followers:
+        run.wait_for(f"({host.address}): is back", ROLL_TIMEOUT)
+        os.kill(host.pid, signal.SIGKILL)
+    result = run.finish(ROLL_TIMEOUT)
+
+    assert result.exit_code == ExitCode.ENDED_EARLY, result.output
+    assert result.code == "broker-failed-again"
+    assert result.stderr.count("[broker-restarted-by-others]") == 1
+    assert leader.pid == leader_pid

@@ -90,7 +90,9 @@ class Node:
         return int(self.show("MainPID"))
 
     def signal(self, number: signal.Signals) -> None:
-        self.system.run(f"kill -{number.value} {self.pid}")
+        if not (pid := self.pid):  # `kill 0` would signal the test's own process group
+            raise LabError(f"{self.unit} of node {self.id} has no process")
+        self.system.run(f"kill -{number.value} {pid}")
 
     def invocations(self) -> list[str]:
         """Return the id of every invocation of the unit that wrote to the journal."""

@@ -123,11 +123,13 @@ def _stop_and_start(
     no_metrics = _missing_metrics(roll, restart)  # always called, because it records the outage
     to_end = to_end or no_metrics
     with rejoin.coming_back(jvm):
+        process = restart.host.find_process()
+        roll.new_processes.on_host[broker.id] = process
         roll.mark_back(
             broker,
             jvm,
             back_at,
-            new_version=restart.host.find_process().version,
+            new_version=process.version,
             complete=is_complete,
             problem=to_end.brief if to_end else "",
         )

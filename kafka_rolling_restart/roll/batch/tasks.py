@@ -98,6 +98,7 @@ def run_post_start_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
         if not roll.tasks.post_start or broker not in roll.done:
             continue
         roll.enter(Step.POST_START, broker)
+        began = roll.clock.now()
         try:
             _run_tasks(roll, Step.POST_START, roll.tasks.post_start, broker)
             roll.update_record(broker, complete=True)
@@ -105,6 +106,7 @@ def run_post_start_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
             errors[broker] = error
             if len(batch) > 1:  # the tasks of the others may take long
                 roll.report.warn(str(error), roll.label(broker), code=error.code)
+        roll.new_processes.post_start_times[broker.id] = (began, roll.clock.now())
         roll.watch.invalidate_health()
     raise_all(errors, roll.restarting)
 

@@ -1,0 +1,93 @@
+"""Brokers whose process is replaced after their restart. Host 1 has Restart=on-failure, and host 3
+has Restart=always. The login may not read the journal."""
+
+import json
+import signal
+
+from tests.support.clusters.systemd_runs import STEP_TIMEOUT, launch
+
+from ..lab.command import ExitCode, environment, run_printed_command
+from ..lab.daemon import wait_for
+from .fleet import RUN_TIMEOUT
+from .network import on_the_bridge
+
+BACK = "is back"
+FAILED_AGAIN = "broker-failed-again"
+
+
+def crash_and_recover(fleet, node):
+    crashed = node.invocation
+    node.signal(signal.SIGKILL)
+    wait_for("systemd restarts it", lambda: node.invocation != crashed, STEP_TIMEOUT)
+    fleet.wait_healthy()
+
+
+def test_crash_that_is_over_before_a_pause_ends_stops_the_roll(fleet, tmp_path):
+    first, second, third = fleet.brokers
+    untouched = [second.invocation, third.invocation]
+    report = tmp_path / "report.json"
+    run = launch(fleet, "--broker-ids", "1,2,3", "--pause", "50s", "--report", str(report))
+    run.wait_for("pausing for", STEP_TIMEOUT)
+
+    crash_and_recover(fleet, first)
+    assert run.stdout.splitlines()[-1].endswith("(--pause)"), "the pause ended too early"
+    result = run.finish(RUN_TIMEOUT)
+
+    assert (result.exit_code, result.code) == (ExitCode.ENDED_EARLY, FAILED_AGAIN), result.output
+    assert [second.invocation, third.invocation] == untouched
+    assert "crashed" in json.loads(report.read_text())["brokers"][0]["trouble"]
+
+    journal_command = result.last_message.split("`")[-2]
+    journal = first.system.run(journal_command.partition(" sudo ")[2])
+    assert "code=killed, status=9/KILL" in journal
+
+    crashed = first.invocation
+    with on_the_bridge():
+        resumed = run_printed_command(f"{result.commands[-1]} --pause 0", environment(fleet.home))
+    assert resumed.exit_code == 0, resumed.output
+    assert first.invocation == crashed
+    assert not {second.invocation, third.invocation} & set(untouched)
+
+
+def test_crash_of_the_last_broker_fails_the_run(fleet):
+    run = launch(fleet, "--broker-ids", "3", "--check-count", "15")
+    run.wait_for(BACK, STEP_TIMEOUT)
+
+    fleet.nodes[3].signal(signal.SIGKILL)
+    result = run.finish(RUN_TIMEOUT)
+
+    assert (result.exit_code, result.code) == (ExitCode.ENDED_EARLY, FAILED_AGAIN), result.output
+
+
+def test_deliberate_restart_is_a_warning_even_after_retries_during_the_start(fleet):
+    """systemd has counted a restart of broker 1 before it was back. The deliberate restart must
+    reset that count, or it would look like a crash."""
+    node = fleet.nodes[1]
+    old = node.invocation
+    run = launch(fleet, "--broker-ids", "1,2", "--check-count", "15")
+    run.wait_for("starting it", STEP_TIMEOUT)
+    wait_for("a new process runs", lambda: node.invocation != old and node.pid, STEP_TIMEOUT)
+    node.signal(signal.SIGKILL)
+    run.wait_for(BACK, STEP_TIMEOUT)
+    assert node.show("NRestarts") == "1"
+
+    node.system.run("systemctl restart kafka")
+    result = run.finish(RUN_TIMEOUT)
+
+    assert result.exit_code == 0, result.output
+    assert result.stderr.count("[broker-restarted-by-others]") == 1, result.output
+    assert "through its unit" in result.stderr
+
+
+def test_other_crashes_do_not_stop_the_roll(fleet):
+    """Broker 1 crashed before the run, and broker 3, which is not in the plan, does during it."""
+    crash_and_recover(fleet, fleet.nodes[1])
+    run = launch(fleet, "--broker-ids", "1,2", "--check-count", "10")
+    run.wait_for(BACK, STEP_TIMEOUT)
+
+    fleet.nodes[3].signal(signal.SIGKILL)
+    result = run.finish(RUN_TIMEOUT)
+
+    assert result.exit_code == 0, result.output
+    assert fleet.nodes[3].show("NRestarts") == "1"
+    assert "[broker-restarted-by-others]" not in result.output
