@@ -1,7 +1,7 @@
 """The health check: read every node of the cluster at the same time, and judge what was read."""
 
 import math
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -97,10 +97,11 @@ class ClusterWatch:
         )
         self._logs_in = logs_in  # see `MetricsAccess.logs_in`
         self.listeners = Listeners(read_many, clock)
+        self._registrations: dict[int, Hashable] = {}  # as `find_away` last saw them
         self._condition = condition
         self._clock = clock
         self.healthy_at = -math.inf  # when the last check of the last complete streak began
-        self.is_health_invalidated = False  # a task has run since then
+        self.is_health_invalidated = False  # a task or a slow query has run since then
         # by broker id, from the placement that `blocking_partitions` has last read
         self.single_replicas: Mapping[int, SingleReplicas] = {}
         self.before_stop = BeforeStop(
@@ -403,15 +404,20 @@ class ClusterWatch:
 
     def find_away(self, ids: Collection[int]) -> set[int]:
         """Return which of these nodes do not respond on their listeners. Those that cannot be
-        pinged are judged by their membership. The health checks are not affected."""
+        pinged are away if they are not members, or have registered again since the last call."""
         pinged = self.listeners.reached.intersection(ids)
         away = set()
         if pinged:
             statuses = self.registry.serving(pinged, OTHERS_TIMEOUT_S)
             away |= {node_id for node_id in pinged if not statuses[node_id].serves}
         if others := set(ids) - pinged:
-            members = self.registry.observe(others, OTHERS_TIMEOUT_S)
-            away |= {node_id for node_id in others if members[node_id].is_absent}
+            for node_id, member in self.registry.observe(others, OTHERS_TIMEOUT_S).items():
+                if member.is_absent:
+                    away.add(node_id)
+                elif member.is_present:
+                    if self._registrations.get(node_id, member.identity) != member.identity:
+                        away.add(node_id)
+                    self._registrations[node_id] = member.identity
         return away
 
     def sleep_until_next_check(

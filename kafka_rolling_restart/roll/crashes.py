@@ -2,18 +2,20 @@
 from the health checks, and the roll would take the cause to every node.
 
 A node cannot get a new process without closing its listener for some seconds. So a thread pings the
-restarted nodes throughout the roll. Once the cluster is healthy, the hosts of those that were away
-show whether the process was replaced, and why.
+restarted nodes throughout the roll, and the hosts of those that were away show whether the process
+was replaced, and why. The responses are judged once the cluster is healthy.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import NoReturn
 
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.log_errors import only_errors
-from kafka_rolling_restart.model.broker import Broker, Jvm, names
+from kafka_rolling_restart.model.broker import Broker, names
+from kafka_rolling_restart.model.fate import Fate, FinalState
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.roll.roll import Roll
@@ -26,8 +28,12 @@ MAX_PINGED = 100  # each ping is a new connection; the health checks cover the l
 # Nodes that cannot be pinged are queried after every wait: enough for all dedicated controllers.
 MAX_UNPINGED_QUERIES = 5
 QUERY_LIMIT_S = 5.0
-SUSPECT_QUERY_LIMIT_S = 120.0  # for the first query after a node was away; a login may take 80 s
-POST_START_MARGIN_S = 60.0  # a step may only request a restart, as `monit restart` does
+# For the first query after a node was away, and for the last one. A login may take 80 s.
+LONG_QUERY_LIMIT_S = 120.0
+STALE_HEALTH_S = 10.0  # if the queries take longer, a stop needs another health check
+# A post-start step may end before the restart that it requested. A longer margin would excuse the
+# crashes of a change that takes about as long as a streak of health checks.
+POST_START_MARGIN_S = 15.0
 PROBLEMS = {
     Cause.CRASH: "crashed after its restart, and systemd started it again",
     Cause.UNIT_RESTART: "was restarted again through its unit, but not by this run",
@@ -43,44 +49,61 @@ class _Crash:
 
 
 def watching(roll: Roll) -> AbstractContextManager[None]:
-    """During the block, note which restarted nodes are away."""
+    """During the block, note which restarted nodes are away. Query each one as it returns, because
+    it may crash several times before the next check."""
+    away: set[int] = set()
 
     def ping(_seconds: float) -> None:
-        if ids := [node.id for node in roll.done[:MAX_PINGED]]:
-            roll.new_processes.suspects.update(roll.watch.find_away(ids))
+        nonlocal away
+        nodes = roll.done[:MAX_PINGED]
+        were_away = away
+        away = roll.watch.find_away([node.id for node in nodes])
+        roll.new_processes.suspects.update(away)
+        for node in nodes:
+            # a restart that is still in progress needs the connections to its host
+            if node.id in were_away and node.id not in away and node.id not in roll.restarts:
+                roll.clock.in_background(partial(_query, roll, node))
 
     return roll.clock.repeating(PING_INTERVAL_S, ping)
 
 
 def require_no_crashes(roll: Roll, checks_all: bool = False) -> None:
-    """Report each restarted node that has another process by now. Raises `EndedEarly` if one has
+    """Report each restarted node that has had another process. Raises `EndedEarly` if one has
     crashed. With ``checks_all``, also query the hosts of the nodes that were not seen to be
     away."""
     known = roll.new_processes
     known.suspects.update(node.id for node in roll.done if _has_other_jvm_in_metrics(roll, node))
     suspects = known.suspects.copy()
     known.suspects.difference_update(suspects)  # the thread may have added others
+
+    on_hosts = [node for node in roll.done if not roll.watch.metrics_of(node).shows_process]
+    unpinged = [node for node in on_hosts if node.id not in roll.watch.listeners.reached]
+    # the oldest restarts come first, and have run the change for the longest time
+    routine = on_hosts if checks_all else unpinged[:MAX_UNPINGED_QUERIES]
     due_ids = suspects | known.unverified
-    routine = _choose_routine_queries(roll, checks_all)
     nodes = [node for node in roll.done if node.id in due_ids or node in routine]
-    is_patient = any(node.id in suspects - known.unverified for node in nodes)
-    known.unverified = due_ids
-    crashes = _check(roll, nodes, SUSPECT_QUERY_LIMIT_S if is_patient else QUERY_LIMIT_S)
-    if not crashes:
-        return
-    first, *others = crashes
-    text = f"{first.node} {first.description}"
-    if others:
-        text += f" This also affects {names(crash.node for crash in others)}."
-    text += " If a change is the cause, the other nodes may crash too, so find the cause first"
-    if roll.progress.left:
-        text += ": a resumed run continues even if the cause remains"
-    raise EndedEarly(text, code=FAILED_AGAIN)
+    is_patient = checks_all or bool(suspects - known.unverified)
+    processes, crashes = _check(roll, nodes, LONG_QUERY_LIMIT_S if is_patient else QUERY_LIMIT_S)
+
+    if checks_all:
+        due_ids.update(node.id for node in unpinged)
+    unverified = [node for node in nodes if node.id in due_ids and processes[node].jvm is None]
+    known.unverified = {node.id for node in unverified}
+    for node in unverified:
+        _warn_of_unverified(roll, node, processes[node])
+    if crashes:
+        _raise_for(roll, crashes)
 
 
-def report_replaced(roll: Roll, nodes: Sequence[Broker]) -> None:
-    """Report the new processes that the final check has found, whatever stopped the run."""
-    for crash in _check(roll, nodes, QUERY_LIMIT_S):
+def report_at_end(roll: Roll, final: FinalState) -> None:
+    """Report the crashes of nodes that are up again, whatever has stopped the run."""
+    nodes = [
+        node
+        for node in final.having(Fate.RESTARTED)
+        if node in final.replaced or node.id in roll.new_processes.suspects
+    ]
+    _, crashes = _check(roll, nodes, QUERY_LIMIT_S)
+    for crash in crashes:
         text = crash.description.removesuffix(".")
         roll.report.warn(text, roll.label(crash.node), code=FAILED_AGAIN, is_urgent=True)
 
@@ -90,47 +113,38 @@ def _has_other_jvm_in_metrics(roll: Roll, node: Broker) -> bool:
     return is_another_jvm(reading.jvm, roll.record(node).new)
 
 
-def _choose_routine_queries(roll: Roll, checks_all: bool) -> Collection[Broker]:
-    """Return the nodes to query although they were not seen to be away. The oldest restarts come
-    first, because they have run the change for the longest time."""
-    nodes = [node for node in roll.done if not roll.watch.metrics_of(node).shows_process]
-    if checks_all:
-        return nodes
-    unpinged = [node for node in nodes if node.id not in roll.watch.listeners.reached]
-    return unpinged[:MAX_UNPINGED_QUERIES]
-
-
-def _check(roll: Roll, nodes: Sequence[Broker], limit_s: float) -> list[_Crash]:
-    """Query these nodes, record their new processes, and return the crashes among them."""
-    known = roll.new_processes
-    crashes: list[_Crash] = []
+def _check(
+    roll: Roll, nodes: Sequence[Broker], limit_s: float
+) -> tuple[dict[Broker, HostProcess], list[_Crash]]:
+    """Query these nodes, and judge all responses that have arrived. Return the process of each of
+    these nodes, and the crashes. A response that comes too late is judged at the next check."""
+    began = roll.clock.now()
     try:
-        queries = {node: partial(_find_process, roll, node) for node in nodes}
+        queries = {node: partial(_query, roll, node) for node in nodes}
         processes = roll.clock.in_parallel(queries, limit=limit_s)
-        for node in nodes:
-            process = processes.get(node, HostProcess(Presence.UNKNOWN))
-            if process.jvm is None:
-                _warn_if_unverified(roll, node, process)
-                continue
-            known.unverified.discard(node.id)
-            if not is_another_jvm(process.jvm, roll.record(node).new):
-                continue
-            before = known.on_host.get(node.id, HostProcess(Presence.UNKNOWN))
-            cause = find_cause(before, process, _follows_post_start(roll, node, process.jvm))
-            _record(roll, node, process, PROBLEMS[cause])
-            text = f"{PROBLEMS[cause]} (the new process started at {process.jvm.started})"
-            if description := _judge(roll, node, cause, text):
-                logs = "" if crashes else _describe_logs(roll, node, before)  # each read takes time
-                crashes.append(_Crash(node, f"{description}.{logs}"))
+        crashes = _judge_responses(roll)
     finally:
         for node in nodes:
             roll.hosts[node.id].close()
-    return crashes
+    if roll.clock.now() - began > STALE_HEALTH_S:
+        roll.watch.invalidate_health()
+    late = HostProcess(Presence.UNKNOWN, description=f"no response within {limit_s:g} s")
+    return {node: processes.get(node, late) for node in nodes}, crashes
+
+
+def _query(roll: Roll, node: Broker) -> HostProcess:
+    """Find the node's process, and queue the response to be judged on the main thread."""
+    known = roll.new_processes
+    with known.query_locks.setdefault(node.id, roll.clock.lock()):  # keeps the responses in order
+        process = _find_process(roll, node)
+        known.responses.append((node, process, roll.clock.now()))
+    return process
 
 
 def _find_process(roll: Roll, node: Broker) -> HostProcess:
     """Return the node's process, from the source that saw it come back. It has no JVM if that is
-    not known. If metrics show the process, the host is only needed for the cause of a new one."""
+    not known. If metrics show the process, the host is only needed for the cause of a new one, and
+    gets a second chance to respond."""
     host = roll.hosts[node.id]
     metrics = roll.watch.metrics_of(node)
     if not metrics.shows_process:
@@ -140,27 +154,39 @@ def _find_process(roll: Roll, node: Broker) -> HostProcess:
         return HostProcess(Presence.BLIND, reading.jvm, reading.reason)
     process = host.find_process()
     has_responded = process.machine is not None
-    return replace(process, jvm=reading.jvm) if has_responded else process
+    if has_responded or node.id in roll.new_processes.unverified:
+        return replace(process, jvm=reading.jvm)
+    return process
 
 
-def _warn_if_unverified(roll: Roll, node: Broker, process: HostProcess) -> None:
-    if node.id not in roll.new_processes.unverified or process.presence is Presence.ABSENT:
-        return  # the health checks and the final check report a node that is down
-    text = (
-        "was unavailable after its restart, and this run cannot check whether it crashed: "
-        f"{process.description or 'no response in time'}. The run continues, and checks again later"
-    )
-    key = f"unverified {node.id}"
-    roll.warn_once(text, roll.label(node), code="process-check-failed", key=key, is_urgent=True)
+def _judge_responses(roll: Roll) -> list[_Crash]:
+    """Record the new processes that the queries have found, and return each node's first crash."""
+    known = roll.new_processes
+    crashes: dict[Broker, _Crash] = {}
+    while known.responses:
+        node, process, responded_at = known.responses.popleft()
+        record = roll.record(node)
+        if process.jvm is None or not is_another_jvm(process.jvm, record.new):
+            continue
+        if record.back_at is None or responded_at < record.back_at:  # this run stopped it again
+            continue
+        before = known.on_host.get(node.id, HostProcess(Presence.UNKNOWN))
+        started_at = responded_at - process.jvm.uptime_ms / 1000
+        cause = find_cause(before, process, _is_in_post_start(roll, node, started_at))
+        _record(roll, node, process, PROBLEMS[cause])
+        text = f"{PROBLEMS[cause]} (the new process started at {process.jvm.started})"
+        description = _judge(roll, node, cause, text)
+        if description and node not in crashes:
+            logs = "" if crashes else _describe_logs(roll, node, before)  # each read takes time
+            crashes[node] = _Crash(node, f"{description}.{logs}")
+    return list(crashes.values())
 
 
-def _follows_post_start(roll: Roll, node: Broker, jvm: Jvm) -> bool:
-    """Return whether a process started during the node's post-start step, or right after it."""
+def _is_in_post_start(roll: Roll, node: Broker, moment: float) -> bool:
     if node.id not in roll.new_processes.post_start_times:
         return False
     began, ended = roll.new_processes.post_start_times[node.id]
-    started_at = roll.clock.now() - jvm.uptime_ms / 1000
-    return began <= started_at <= ended + POST_START_MARGIN_S
+    return began <= moment <= ended + POST_START_MARGIN_S
 
 
 def _record(roll: Roll, node: Broker, process: HostProcess, problem: str) -> None:
@@ -180,9 +206,9 @@ def _judge(roll: Roll, node: Broker, cause: Cause, text: str) -> str:
         return text
     consequence = "This does not stop the roll"
     if cause is Cause.UNKNOWN:
-        if roll.new_processes.has_had_unexplained:
-            return f"{text}. Another process was replaced before, so this is treated as a crash"
-        roll.new_processes.has_had_unexplained = True
+        if first := roll.new_processes.first_unexplained:
+            return f"{text}. That happened to {first} before, so it is treated as a crash"
+        roll.new_processes.first_unexplained = node
         consequence = "Check its log. If that happens again, on any node, the roll stops"
     code = "broker-restarted-by-others"
     roll.report.warn(f"{text}. {consequence}", roll.label(node), code=code, is_urgent=True)
@@ -197,7 +223,32 @@ def _describe_logs(roll: Roll, node: Broker, crashed: HostProcess) -> str:
     where = "its supervisor's log, and `dmesg` on its host"
     if crashed.run:
         where = f"the journal: `{host.unit_events_by_hand}`"
+    quoted = str(replace(errors, journal_command="")) or " Check its log."
     return (
-        f"{replace(errors, journal_command='')} A JVM that is killed, for example when memory runs "
-        f"out, logs nothing, so also check {where}."
+        f"{quoted} A JVM that is killed, for example when memory runs out, logs nothing, so also "
+        f"check {where}."
     )
+
+
+def _warn_of_unverified(roll: Roll, node: Broker, process: HostProcess) -> None:
+    if process.presence is Presence.ABSENT:
+        return  # the health checks and the final check report a node that is down
+    text = (
+        f"this run cannot check whether it has crashed since its restart: {process.description}. "
+        "That does not stop the roll, so check its log"
+    )
+    key = f"unverified {node.id}"
+    roll.warn_once(text, roll.label(node), code="process-check-failed", key=key, is_urgent=True)
+
+
+def _raise_for(roll: Roll, crashes: Sequence[_Crash]) -> NoReturn:
+    if roll.has_passed_canary:  # the resume command must not restart all others without a prompt
+        roll.pace = replace(roll.pace, canary=1)
+    first, *others = crashes
+    text = f"{first.node} {first.description}"
+    if others:
+        text += f" This also affects {names(crash.node for crash in others)}."
+    text += " If a change is the cause, the other nodes may crash too, so find the cause first"
+    if roll.progress.left:
+        text += ": a resumed run continues even if the cause remains"
+    raise EndedEarly(text, code=FAILED_AGAIN)

@@ -78,6 +78,7 @@ def _ask_after_canaries(roll: Roll) -> None:
     require_no_crashes(roll, checks_all=True)
     traffic = _describe_leadership(roll) + describe_canary_traffic(roll)
     roll.pace = replace(roll.pace, canary=0)  # so the next command does not ask again
+    roll.has_passed_canary = True
     began = roll.clock.now()
     answer = None
     if roll.ask is not None:

@@ -76,8 +76,7 @@ def wait_for_health(
     will_be_repeated: Callable[[], bool] = lambda: False,
 ) -> bool:
     """Wait until the cluster is healthy by the rule, by default that of the options. Return whether
-    a check found it unhealthy, or the last check is stale already. Raises `EndedEarly` if a
-    restarted node has crashed.
+    a check found it unhealthy. Raises `EndedEarly` if a restarted node has crashed.
 
     The partitions must also tolerate the stop of the ``postponed`` nodes. For ``before_streak``,
     see `wait_until_healthy`. After a wait that ``will_be_repeated``, the restarted brokers have not
@@ -142,12 +141,10 @@ def wait_for_health(
         wait_for_health(roll, rule, postponed, before_streak, will_be_repeated)
         return True
     roll.watch.record_healthy_streak(healthy_at)
-    streak_ended = roll.clock.now()
     if not will_be_repeated():
         _record_recovery(roll, clients, streak_began)
         require_no_crashes(roll)
-    is_stale = roll.clock.now() - streak_ended > HEALTH_AGE_MARGIN_S  # a login may take that long
-    return is_stale or any(verdict.health is Health.UNHEALTHY for verdict, _ in verdicts)
+    return any(verdict.health is Health.UNHEALTHY for verdict, _ in verdicts)
 
 
 def _with_check_for_crashes(roll: Roll, before_streak: Callable[[], bool]) -> Callable[[], bool]:

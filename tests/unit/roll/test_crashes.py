@@ -105,13 +105,19 @@ def test_crash_is_found_after_a_pause_that_is_too_short_for_another_health_check
     assert_stopped_by_crash(World(replace(calm.schedule, faults=faults)), [1])
 
 
-def test_crash_of_a_dedicated_controller_stops_the_roll():
-    controller = replace(crashing(40.0), restart_delay_s=0.1)  # it is away too briefly to be seen
-    world = world_with(controllers=(controller,) * 3, roles="all", controllers_first=True)
+@pytest.mark.parametrize(("login_s", "last_stop_s"), [(0.0, 70.0), (7.0, 170.0)])
+def test_crash_of_a_dedicated_controller_stops_the_roll(login_s, last_stop_s):
+    """After a slow login, the response comes too late, and is judged after the next wait."""
+    # it is away too briefly to be seen
+    controller = replace(UNDER_SYSTEMD, crashes_after_s=(40.0,), restart_delay_s=0.1)
+    controllers = (UNDER_SYSTEMD, controller, UNDER_SYSTEMD)
+    world = world_with(controllers=controllers, roles="all", controllers_first=True)
+    for machine in world.machines:
+        machine.login_s = login_s
 
     assert world.run().exit_code == 4, world.output
     assert "controller 6 (n6) crashed" in world.ending.message
-    assert all(stop.at < world.stops[0].at + 70.0 for stop in world.stops)
+    assert all(stop.at < world.stops[0].at + last_stop_s for stop in world.stops)
 
 
 def test_resume_command_finishes_after_crashes_in_a_batch():
@@ -158,6 +164,16 @@ def test_second_unexplained_replacement_on_any_node_is_a_crash(cluster, broker):
     assert "broker 1 (n1)" in warning
 
 
+@pytest.mark.parametrize("cluster", ["KRaft", "JMXProxy"])
+def test_two_unexplained_replacements_between_two_checks_are_both_counted(cluster):
+    faults = (crash(1, after_stop=1, delay_s=60.0), crash(1, after_stop=1, delay_s=120.0))
+    operator = Operator(canary=1, reply_delay_s=200.0)
+    world = world_with(
+        *faults, schedule=CLUSTERS[cluster], brokers=(UNDER_SUPERVISOR,) * 2, operator=operator
+    )
+    assert_stopped_by_crash(world, [1])
+
+
 def test_restarts_by_the_post_start_step_never_count():
     world = world_with(brokers=(UNDER_SUPERVISOR,) * 3, post_start=TaskBehaviour())
     (task,) = world.tasks.post_start
@@ -173,12 +189,12 @@ def test_restarts_by_the_post_start_step_never_count():
 
 
 def test_post_start_step_does_not_excuse_a_later_replacement():
-    faults = (crash(1, after_stop=1, delay_s=120.0), crash(2, after_stop=2, delay_s=120.0))
+    faults = (crash(1, after_stop=1, delay_s=60.0), crash(2, after_stop=2, delay_s=60.0))
     world = world_with(
         *faults,
         brokers=(UNDER_SUPERVISOR,) * 3,
         post_start=TaskBehaviour(),
-        operator=Operator(pause_s=200.0),
+        operator=Operator(pause_s=100.0),
     )
     assert_stopped_by_crash(world, [1, 2])
 
@@ -227,6 +243,16 @@ def test_host_that_never_responds_does_not_stop_the_roll():
     assert output.count("[process-check-failed]") == 1
 
 
+def test_new_jvm_in_the_metrics_is_reported_even_if_the_host_does_not_respond():
+    outage = Fault(FaultKind.SSH_REFUSED, 0, after_stop=1, delay_s=14.0, duration_s=9000.0)
+    world = world_with(crash(1, after_stop=1), outage, schedule=CLUSTERS["JMXProxy"], plan_size=2)
+    exit_code, output = world.run_quietly()
+
+    assert exit_code == 0
+    assert output.count(f"[{BY_OTHERS}]") == 1
+    assert world.roll.progress.records[0].new.pid == world.servers[0].jvm.pid
+
+
 def test_slow_login_does_not_hide_a_crash():
     world = world_with(crash(1, after_stop=1, delay_s=100.0), check_count=30)
     world.machines[0].login_s = 30.0
@@ -234,9 +260,12 @@ def test_slow_login_does_not_hide_a_crash():
 
 
 def test_stop_has_a_fresh_health_check_after_a_slow_query_in_the_gate():
-    restart = deliberate_restart(1, after_stop=1, delay_s=170.0)
-    world = world_with(restart, plan_size=2, pre_stop=TaskBehaviour(duration_s=100.0))
-    world.machines[0].login_s = 30.0
+    """Broker 1 is restarted while the gate logs in to the host of broker 2."""
+    world = world_with(
+        deliberate_restart(1, after_stop=1, delay_s=125.0), plan_size=2, check_count=24
+    )
+    world.machines[1].login_s = 15.0
+    world.clock.call_later(200.0, lambda: setattr(world.machines[0], "login_s", 50.0))
 
     assert world.run().exit_code == 0, world.output
     _, last_check_ended_at = world.stops[1].checks[-1]
@@ -271,9 +300,14 @@ def test_canary_summary_shows_a_restart_by_others():
     assert world.ending.code == "canary-done"
 
 
-def test_crash_during_a_declined_canary_prompt_is_the_last_message():
-    operator = Operator(canary=1, confirms=False, reply_delay_s=200.0)
-    assert_stopped_by_crash(world_with(crash(1, 1, delay_s=100.0), operator=operator), [1])
+@pytest.mark.parametrize("confirms", [False, True])
+def test_crash_during_the_canary_prompt_overrules_the_answer(confirms):
+    operator = Operator(canary=1, confirms=confirms, reply_delay_s=200.0)
+    world = world_with(crash(1, 1, delay_s=100.0), operator=operator, pre_stop=TaskBehaviour())
+
+    assert_stopped_by_crash(world, [1])
+    assert world.tasks_done == [("pre-stop", 1)]
+    assert world.roll.pace.canary == 1
 
 
 def test_run_that_is_interrupted_reports_an_earlier_crash():
