@@ -264,14 +264,14 @@ def _restart_plan(roll: Roll) -> None:
     if not roll.plan:
         roll.report.say("no brokers left to restart")
     roll.update_progress(began=roll.clock.now())  # the prompt may have waited a long time
-    try:
-        with crashes.watching(roll):
+    with crashes.watching(roll):
+        try:
             _restart_batches(roll)
-    finally:
-        clients.end_run(roll)
-        lockouts.prepare_resume(roll)
-    # 6. Only needed if tasks came after the last wait.
-    renew_health(roll)
+        finally:
+            clients.end_run(roll)
+            lockouts.prepare_resume(roll)
+        # 6. Only needed if tasks came after the last wait.
+        renew_health(roll)
     crashes.require_no_crashes(roll, checks_all=True)
     require_complete(roll)
     forget_removed(roll)

@@ -31,8 +31,8 @@ QUERY_LIMIT_S = 5.0
 # For the first query after a node was away, and for the last one. A login may take 80 s.
 LONG_QUERY_LIMIT_S = 120.0
 STALE_HEALTH_S = 10.0  # if the queries take longer, a stop needs another health check
-# A post-start step may end before the restart that it requested. A longer margin would excuse the
-# crashes of a change that takes about as long as a streak of health checks.
+# A post-start step may end before the restart that it requested begins. A longer margin would
+# excuse the crashes of a change that takes about as long as a streak of health checks.
 POST_START_MARGIN_S = 15.0
 PROBLEMS = {
     Cause.CRASH: "crashed after its restart, and systemd started it again",
@@ -60,6 +60,8 @@ def watching(roll: Roll) -> AbstractContextManager[None]:
         away = roll.watch.find_away([node.id for node in nodes])
         roll.new_processes.suspects.update(away)
         for node in nodes:
+            if node.id in away:
+                _extend_post_start(roll, node)
             # a restart that is still in progress needs the connections to its host
             if node.id in were_away and node.id not in away and node.id not in roll.restarts:
                 roll.clock.in_background(partial(_query, roll, node))
@@ -133,30 +135,31 @@ def _check(
 
 
 def _query(roll: Roll, node: Broker) -> HostProcess:
-    """Find the node's process, and queue the response to be judged on the main thread."""
+    """Find the node's process, and queue a new one to be judged on the main thread."""
     known = roll.new_processes
     with known.query_locks.setdefault(node.id, roll.clock.lock()):  # keeps the responses in order
         process = _find_process(roll, node)
-        known.responses.append((node, process, roll.clock.now()))
+        if is_another_jvm(process.jvm, roll.record(node).new):
+            known.responses.append((node, process, roll.clock.now()))
     return process
 
 
 def _find_process(roll: Roll, node: Broker) -> HostProcess:
     """Return the node's process, from the source that saw it come back. It has no JVM if that is
-    not known. If metrics show the process, the host is only needed for the cause of a new one, and
-    gets a second chance to respond."""
+    not known. If metrics show the process, the host is only needed for the cause of a new one."""
     host = roll.hosts[node.id]
     metrics = roll.watch.metrics_of(node)
     if not metrics.shows_process:
         return host.find_process()
     reading = metrics.read()
-    if not is_another_jvm(reading.jvm, roll.record(node).new):
+    if reading.jvm is None or not is_another_jvm(reading.jvm, roll.record(node).new):
         return HostProcess(Presence.BLIND, reading.jvm, reading.reason)
     process = host.find_process()
-    has_responded = process.machine is not None
-    if has_responded or node.id in roll.new_processes.unverified:
-        return replace(process, jvm=reading.jvm)
-    return process
+    if process.machine is None:  # the host has not responded, and is queried again later
+        text = f"its metrics show a new JVM, started at {reading.jvm.started}, but"
+        return replace(process, description=f"{text} {process.description}")
+    query_ms = round((roll.clock.now() - reading.answered_at) * 1000)
+    return replace(process, jvm=replace(reading.jvm, uptime_ms=reading.jvm.uptime_ms + query_ms))
 
 
 def _judge_responses(roll: Roll) -> list[_Crash]:
@@ -187,6 +190,14 @@ def _is_in_post_start(roll: Roll, node: Broker, moment: float) -> bool:
         return False
     began, ended = roll.new_processes.post_start_times[node.id]
     return began <= moment <= ended + POST_START_MARGIN_S
+
+
+def _extend_post_start(roll: Roll, node: Broker) -> None:
+    """Let the post-start step of a node that is away cover the rest of its shutdown."""
+    now = roll.clock.now()
+    if _is_in_post_start(roll, node, now):
+        began, _ = roll.new_processes.post_start_times[node.id]
+        roll.new_processes.post_start_times[node.id] = (began, now)
 
 
 def _record(roll: Roll, node: Broker, process: HostProcess, problem: str) -> None:

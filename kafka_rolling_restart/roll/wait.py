@@ -154,7 +154,7 @@ def _with_check_for_crashes(roll: Roll, before_streak: Callable[[], bool]) -> Ca
 
     def begin_streak() -> bool:
         nonlocal streaks
-        if streaks >= BROKEN_STREAKS and roll.new_processes.suspects:
+        if streaks >= BROKEN_STREAKS and roll.new_processes.is_check_due:
             require_no_crashes(roll)
         streaks += 1
         return before_streak()
@@ -267,7 +267,8 @@ def renew_health(roll: Roll, had_streak: bool = False) -> bool:
     """
     age = roll.clock.now() - roll.watch.healthy_at
     max_age = min(roll.rule.interval, HEALTH_AGE_MARGIN_S) + HEALTH_AGE_MARGIN_S
-    if age <= max_age and not roll.watch.is_health_invalidated and not roll.new_processes.suspects:
+    is_invalidated = roll.watch.is_health_invalidated or roll.new_processes.is_check_due
+    if age <= max_age and not is_invalidated:
         return False
     if age > max(max_age, roll.rule.streak_s) and not had_streak:
         return wait_for_health(roll)

@@ -42,7 +42,7 @@ def restart_batch(roll: Roll, batch: Sequence[Broker]) -> None:
     require_open_window(roll, batch)  # else the tasks would be run for nothing
     if ensure_lock(roll, batch):
         wait_for_health(roll)
-    if roll.new_processes.suspects:  # after a crash, no task may take the change to another host
+    if roll.new_processes.is_check_due:  # after a crash, no task may change another host
         renew_health(roll)
     run_pre_stop_tasks(roll, batch)
     try:

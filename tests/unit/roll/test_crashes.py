@@ -105,7 +105,7 @@ def test_crash_is_found_after_a_pause_that_is_too_short_for_another_health_check
     assert_stopped_by_crash(World(replace(calm.schedule, faults=faults)), [1])
 
 
-@pytest.mark.parametrize(("login_s", "last_stop_s"), [(0.0, 70.0), (7.0, 170.0)])
+@pytest.mark.parametrize(("login_s", "last_stop_s"), [(0.0, 70.0), (7.0, 70.0)])
 def test_crash_of_a_dedicated_controller_stops_the_roll(login_s, last_stop_s):
     """After a slow login, the response comes too late, and is judged after the next wait."""
     # it is away too briefly to be seen
@@ -174,8 +174,18 @@ def test_two_unexplained_replacements_between_two_checks_are_both_counted(cluste
     assert_stopped_by_crash(world, [1])
 
 
-def test_restarts_by_the_post_start_step_never_count():
-    world = world_with(brokers=(UNDER_SUPERVISOR,) * 3, post_start=TaskBehaviour())
+@pytest.mark.parametrize(
+    ("cluster", "shutdown_s", "login_s"), [("KRaft", 40.0, 0.0), ("JMXProxy", 1.0, 40.0)]
+)
+def test_restarts_by_the_post_start_step_never_count(cluster, shutdown_s, login_s):
+    world = world_with(
+        schedule=CLUSTERS[cluster],
+        brokers=(replace(UNDER_SUPERVISOR, exits_after_s=shutdown_s),) * 2,
+        post_start=TaskBehaviour(),
+        unhealthy_time_limit_s=600.0,
+    )
+    for machine in world.machines:
+        machine.login_s = login_s
     (task,) = world.tasks.post_start
 
     def request_restart(host):
@@ -185,7 +195,7 @@ def test_restarts_by_the_post_start_step_never_count():
     task.run = request_restart
 
     assert world.run().exit_code == 0, world.output
-    assert len(world.lines_with(BY_OTHERS)) == 3
+    assert world.output.count("probably by its post-start task or command (") == 2
 
 
 def test_post_start_step_does_not_excuse_a_later_replacement():
@@ -227,11 +237,12 @@ def test_calm_roll_queries_each_earlier_host_only_at_the_end():
     assert later[0] > world.stops[-1].at
 
 
-def test_host_that_does_not_respond_is_queried_again():
-    outage = Fault(FaultKind.SSH_TIMES_OUT, 0, after_stop=1, delay_s=14.0, duration_s=60.0)
-    world = world_with(crash(1, after_stop=1), outage)
+@pytest.mark.parametrize("cluster", ["KRaft", "JMXProxy"])
+def test_host_that_does_not_respond_is_queried_again(cluster):
+    outage = Fault(FaultKind.SSH_REFUSED, 0, after_stop=1, delay_s=14.0, duration_s=90.0)
+    world = world_with(crash(1, after_stop=1), outage, schedule=CLUSTERS[cluster])
 
-    assert_stopped_by_crash(world, [1, 2])
+    assert_stopped_by_crash(world, [1, 2, 3])
     assert len(world.lines_with("process-check-failed")) == 1
 
 
@@ -249,8 +260,7 @@ def test_new_jvm_in_the_metrics_is_reported_even_if_the_host_does_not_respond():
     exit_code, output = world.run_quietly()
 
     assert exit_code == 0
-    assert output.count(f"[{BY_OTHERS}]") == 1
-    assert world.roll.progress.records[0].new.pid == world.servers[0].jvm.pid
+    assert output.count("its metrics show a new JVM") == 1
 
 
 def test_slow_login_does_not_hide_a_crash():
