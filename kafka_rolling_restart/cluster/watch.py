@@ -1,7 +1,7 @@
 """The health check: read every node of the cluster at the same time, and judge what was read."""
 
 import math
-from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -97,7 +97,6 @@ class ClusterWatch:
         )
         self._logs_in = logs_in  # see `MetricsAccess.logs_in`
         self.listeners = Listeners(read_many, clock)
-        self._registrations: dict[int, Hashable] = {}  # as `find_away` last saw them
         self._condition = condition
         self._clock = clock
         self.healthy_at = -math.inf  # when the last check of the last complete streak began
@@ -401,24 +400,6 @@ class ClusterWatch:
         if not after:  # the restart has ended meanwhile, and the next health check shows more
             return {}
         return {node: members[node] for node in members if node not in before | after}
-
-    def find_away(self, ids: Collection[int]) -> set[int]:
-        """Return which of these nodes do not respond on their listeners. Those that cannot be
-        pinged are away if they are not members, or have registered again since the last call."""
-        pinged = self.listeners.reached.intersection(ids)
-        away = set()
-        if pinged:
-            statuses = self.registry.serving(pinged, OTHERS_TIMEOUT_S)
-            away |= {node_id for node_id in pinged if not statuses[node_id].serves}
-        if others := set(ids) - pinged:
-            for node_id, member in self.registry.observe(others, OTHERS_TIMEOUT_S).items():
-                if member.is_absent:
-                    away.add(node_id)
-                elif member.is_present:
-                    if self._registrations.get(node_id, member.identity) != member.identity:
-                        away.add(node_id)
-                    self._registrations[node_id] = member.identity
-        return away
 
     def sleep_until_next_check(
         self, seconds: float, recovering: Collection[int] = ()

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import NoReturn
 
+from kafka_rolling_restart.cluster.outages import Outages
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.log_errors import only_errors
 from kafka_rolling_restart.model.broker import Broker, names
@@ -51,13 +52,14 @@ class _Crash:
 def watching(roll: Roll) -> AbstractContextManager[None]:
     """During the block, note which restarted nodes are away. Query each one as it returns, because
     it may crash several times before the next check."""
+    outages = Outages(roll.registry, roll.watch.listeners)
     away: set[int] = set()
 
     def ping(_seconds: float) -> None:
         nonlocal away
         nodes = roll.done[:MAX_PINGED]
         were_away = away
-        away = roll.watch.find_away([node.id for node in nodes])
+        away = outages.find_away([node.id for node in nodes])
         roll.new_processes.suspects.update(away)
         for node in nodes:
             if node.id in away:

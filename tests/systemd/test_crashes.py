@@ -15,6 +15,12 @@ BACK = "is back"
 FAILED_AGAIN = "broker-failed-again"
 
 
+def put_broker_1_first(fleet):
+    """The quorum's leader is restarted last, and resigns in a controlled shutdown."""
+    fleet.nodes[1].system.run("systemctl restart kafka")
+    fleet.wait_healthy()
+
+
 def crash_and_recover(fleet, node):
     crashed = node.invocation
     node.signal(signal.SIGKILL)
@@ -23,6 +29,7 @@ def crash_and_recover(fleet, node):
 
 
 def test_crash_that_is_over_before_a_pause_ends_stops_the_roll(fleet, tmp_path):
+    put_broker_1_first(fleet)
     first, second, third = fleet.brokers
     untouched = [second.invocation, third.invocation]
     report = tmp_path / "report.json"
@@ -62,6 +69,7 @@ def test_crash_of_the_last_broker_fails_the_run(fleet):
 def test_deliberate_restart_is_a_warning_even_after_retries_during_the_start(fleet):
     """systemd has counted a restart of broker 1 before it was back. The deliberate restart must
     reset that count, or it would look like a crash."""
+    put_broker_1_first(fleet)
     node = fleet.nodes[1]
     old = node.invocation
     run = launch(fleet, "--broker-ids", "1,2", "--check-count", "15")

@@ -227,8 +227,9 @@ def test_other_disruptions_are_not_reported(changes):
 # The queries
 
 
-def test_calm_roll_queries_each_earlier_host_only_at_the_end():
-    world = world_with(brokers=(UNDER_SYSTEMD,) * 6)
+def test_roll_queries_an_earlier_host_only_at_the_end_despite_a_gc_pause():
+    gc_pause = Fault(FaultKind.FREEZES, 0, after_stop=2, delay_s=0.0, duration_s=8.0)
+    world = world_with(gc_pause, post_stop=TaskBehaviour(duration_s=10.0))
     assert world.run().exit_code == 0
 
     searches = [at for at, node_id, name in world.requests if (node_id, name) == (1, "search")]
