@@ -20,6 +20,7 @@ from tests.simulation.schedule import (
     TaskBehaviour,
 )
 from tests.simulation.world import World
+from tests.support.effort import effort
 from tests.support.fakes.common import no_warning
 from tests.support.readers.html_report import text_of
 from tests.support.samples.html_reports import sample_run
@@ -62,7 +63,7 @@ def assert_stopped_by_crash(world, stopped_ids):
 # A crash under systemd
 
 
-@pytest.mark.parametrize("cluster", CLUSTERS)
+@pytest.mark.parametrize("cluster", effort(["KRaft"], full=CLUSTERS))
 def test_no_stop_follows_a_crash(cluster):
     world = world_with(schedule=CLUSTERS[cluster], brokers=(crashing(75.0),) * 4)
 
@@ -76,23 +77,21 @@ def test_crash_of_the_last_broker_fails_the_run():
     assert_stopped_by_crash(world_with(crash(4, after_stop=4)), [1, 2, 3, 4])
 
 
-@pytest.mark.parametrize(
-    ("changes", "after_stop", "delay_s"),
-    [
-        pytest.param({"operator": Operator(pause_s=200.0)}, 4, 60.0, id="a pause"),
-        pytest.param(
-            {"operator": Operator(canary=4, reply_delay_s=200.0)}, 4, 60.0, id="the canary prompt"
-        ),
-        pytest.param(
-            {"post_stop": TaskBehaviour(duration_s=60.0)}, 4, 10.0, id="another node's restart"
-        ),
-        pytest.param({"post_start": TaskBehaviour(duration_s=90.0)}, 4, 60.0, id="a task"),
-        pytest.param({"check_interval_s": 60.0, "check_count": 2}, 4, 30.0, id="a check interval"),
-    ],
-)
-def test_crash_is_found_if_it_is_over_before_the_next_health_check(changes, after_stop, delay_s):
+# Times without a health check, each with a moment in it, in seconds after a stop.
+GAPS = {
+    "a pause": ({"operator": Operator(pause_s=100.0)}, 50.0),
+    "the canary prompt": ({"operator": Operator(canary=4, reply_delay_s=100.0)}, 50.0),
+    "another node's restart": ({"post_stop": TaskBehaviour(duration_s=60.0)}, 10.0),
+    "a task": ({"post_start": TaskBehaviour(duration_s=90.0)}, 60.0),
+    "a check interval": ({"check_interval_s": 60.0, "check_count": 2}, 30.0),
+}
+
+
+@pytest.mark.parametrize("gap", effort(["a pause"], full=GAPS))
+def test_crash_is_found_if_it_is_over_before_the_next_health_check(gap):
     """Broker 3 is neither among the oldest restarts, nor the last one."""
-    world = world_with(crash(3, after_stop, delay_s), brokers=(UNDER_SYSTEMD,) * 5, **changes)
+    changes, delay_s = GAPS[gap]
+    world = world_with(crash(3, 4, delay_s), brokers=(UNDER_SYSTEMD,) * 5, **changes)
     assert_stopped_by_crash(world, [1, 2, 3, 4])
 
 
@@ -105,8 +104,8 @@ def test_crash_is_found_after_a_pause_that_is_too_short_for_another_health_check
     assert_stopped_by_crash(World(replace(calm.schedule, faults=faults)), [1])
 
 
-@pytest.mark.parametrize(("login_s", "last_stop_s"), [(0.0, 70.0), (7.0, 70.0)])
-def test_crash_of_a_dedicated_controller_stops_the_roll(login_s, last_stop_s):
+@pytest.mark.parametrize("login_s", effort([7.0], full=[0.0, 7.0]))
+def test_crash_of_a_dedicated_controller_stops_the_roll(login_s):
     """After a slow login, the response comes too late, and is judged after the next wait."""
     # it is away too briefly to be seen
     controller = replace(UNDER_SYSTEMD, crashes_after_s=(40.0,), restart_delay_s=0.1)
@@ -117,7 +116,7 @@ def test_crash_of_a_dedicated_controller_stops_the_roll(login_s, last_stop_s):
 
     assert world.run().exit_code == 4, world.output
     assert "controller 6 (n6) crashed" in world.ending.message
-    assert all(stop.at < world.stops[0].at + last_stop_s for stop in world.stops)
+    assert all(stop.at < world.stops[0].at + 70.0 for stop in world.stops)
 
 
 def test_resume_command_finishes_after_crashes_in_a_batch():
@@ -142,7 +141,7 @@ def test_message_quotes_the_errors_in_the_log():
 # Other replacements
 
 
-@pytest.mark.parametrize("cluster", ["KRaft", "JMXProxy"])
+@pytest.mark.parametrize("cluster", effort(["JMXProxy"], full=["KRaft", "JMXProxy"]))
 def test_deliberate_restarts_are_urgent_warnings(cluster):
     faults = (deliberate_restart(1, after_stop=1), deliberate_restart(1, after_stop=3))
     exit_code, output = world_with(*faults, schedule=CLUSTERS[cluster]).run_quietly()
@@ -164,7 +163,7 @@ def test_second_unexplained_replacement_on_any_node_is_a_crash(cluster, broker):
     assert "broker 1 (n1)" in warning
 
 
-@pytest.mark.parametrize("cluster", ["KRaft", "JMXProxy"])
+@pytest.mark.parametrize("cluster", effort(["JMXProxy"], full=["KRaft", "JMXProxy"]))
 def test_two_unexplained_replacements_between_two_checks_are_both_counted(cluster):
     faults = (crash(1, after_stop=1, delay_s=60.0), crash(1, after_stop=1, delay_s=120.0))
     operator = Operator(canary=1, reply_delay_s=200.0)
@@ -238,7 +237,7 @@ def test_roll_queries_an_earlier_host_only_at_the_end_despite_a_gc_pause():
     assert later[0] > world.stops[-1].at
 
 
-@pytest.mark.parametrize("cluster", ["KRaft", "JMXProxy"])
+@pytest.mark.parametrize("cluster", effort(["JMXProxy"], full=["KRaft", "JMXProxy"]))
 def test_host_that_does_not_respond_is_queried_again(cluster):
     outage = Fault(FaultKind.SSH_REFUSED, 0, after_stop=1, delay_s=14.0, duration_s=90.0)
     world = world_with(crash(1, after_stop=1), outage, schedule=CLUSTERS[cluster])
