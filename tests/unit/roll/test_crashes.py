@@ -70,6 +70,7 @@ def test_no_stop_follows_a_crash(cluster):
     assert_stopped_by_crash(world, [1, 2, 3])
     assert "broker 1 (n1) crashed" in world.ending.message
     assert "journalctl -u kafka1 -t systemd" in world.ending.message
+    assert "a resumed run continues even if the cause remains" in world.ending.message
     assert world.ending.commands == ("resume 4",)
 
 
@@ -261,6 +262,14 @@ def test_new_jvm_in_the_metrics_is_reported_even_if_the_host_does_not_respond():
 
     assert exit_code == 0
     assert output.count("its metrics show a new JVM") == 1
+
+
+def test_crash_that_no_ping_has_seen_is_found_at_the_end(monkeypatch):
+    monkeypatch.setattr("kafka_rolling_restart.roll.crashes.MAX_PINGED", 0)
+    faults = (crash(1, after_stop=1, delay_s=50.0),)
+    world = world_with(*faults, plan_size=2, operator=Operator(pause_s=100.0))
+    world.machines[0].login_s = 7.0
+    assert_stopped_by_crash(world, [1, 2])
 
 
 def test_slow_login_does_not_hide_a_crash():
