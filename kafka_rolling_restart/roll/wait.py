@@ -149,12 +149,14 @@ def wait_for_health(
 
 def _with_check_for_crashes(roll: Roll, before_streak: Callable[[], bool]) -> Callable[[], bool]:
     """Extend ``before_streak`` for one wait: nodes that keep crashing may never allow a whole
-    streak. The first streaks run to their end, so that clients and data are verified too."""
+    streak. The first streaks run to their end, so that clients and data are verified too. A node
+    that has never lasted for a streak is as good as down, and is left to the time limit."""
     streaks = 0
+    recovered = {node.id for node in roll.done} - _position(roll).recovering
 
     def begin_streak() -> bool:
         nonlocal streaks
-        if streaks >= BROKEN_STREAKS and roll.new_processes.is_check_due:
+        if streaks >= BROKEN_STREAKS and recovered & roll.new_processes.suspects:
             require_no_crashes(roll)
         streaks += 1
         return before_streak()

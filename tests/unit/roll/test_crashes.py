@@ -8,6 +8,7 @@ from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.output.items import Sheet
 from kafka_rolling_restart.output.page import PageFile
 from kafka_rolling_restart.output.report_file import document
+from kafka_rolling_restart.roll.gate.run_checks import check_health, new_round
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import (
     KRAFT,
@@ -290,6 +291,17 @@ def test_stop_has_a_fresh_health_check_after_a_slow_query_in_the_gate():
     _, last_check_ended_at = world.stops[1].checks[-1]
     assert world.lines_with(BY_OTHERS)
     assert world.stops[1].at - last_check_ended_at < 5.0
+
+
+def test_gate_repeats_its_checks_after_it_has_found_the_cluster_unhealthy():
+    world = world_with(Fault(FaultKind.FENCED, 1, duration_s=8.0))
+    roll = world.make_roll()
+    world.clock.sleep(1.0)
+    roll.watch.record_healthy_streak(world.clock.now())
+    roll.watch.invalidate_health()
+
+    assert check_health(new_round(roll, {})).outdates
+    assert not check_health(new_round(roll, {})).outdates
 
 
 # The views
