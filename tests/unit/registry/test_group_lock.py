@@ -171,8 +171,8 @@ def test_heartbeats_keep_the_holder_in_the_group(cluster: LockCluster) -> None:
 def test_a_holder_survives_the_move_of_its_coordinator(cluster: LockCluster) -> None:
     lock = cluster.acquire("ann")
     member_ids_before = list(cluster.groups.members)
+    started_at = cluster.clock.now()  # before the 8 s begin, because this clock keeps running
     cluster.groups.move_coordinator(loading_s=8.0)
-    started_at = cluster.clock.now()
     assert was_held_continuously(lock)
     # The check waits 8 s for the new coordinator to load. The upper limit is only a loose bound.
     assert 8 <= cluster.clock.now() - started_at <= 25
