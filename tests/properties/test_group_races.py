@@ -34,7 +34,9 @@ class LockContender:
             self.error = error
 
 
-@pytest.mark.parametrize(("contender_count", "rounds"), [(2, ROUNDS), (5, ROUNDS // 3)])
+@pytest.mark.parametrize(
+    ("contender_count", "rounds"), effort([(5, ROUNDS // 3)], full=[(2, ROUNDS), (5, ROUNDS // 3)])
+)
 def test_exactly_one_of_several_concurrent_runs_gets_the_lock(
     contender_count: int, rounds: int
 ) -> None:
