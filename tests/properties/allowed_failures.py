@@ -7,6 +7,7 @@ judged by the true state of the simulated cluster, not by what the tool reports.
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from tests.simulation.replacements import replacements
 from tests.simulation.schedule import OWN_NODE, FaultKind
 
 if TYPE_CHECKING:
@@ -112,12 +113,30 @@ def reached_time_limit(run: "SimulatedRun") -> bool:
     # A fenced broker has to catch up again afterwards, so add the longest catch-up time.
     if any(fault.kind is FaultKind.FENCED for fault in schedule.faults):
         delay_s += max(behaviour.catch_up_s for behaviour in schedule.brokers)
+    # The world's health covers the coordinators of a broker's first new process only.
+    delay_s += sum(
+        replacement.server.behaviour.coordinator_load_s
+        for replacement in replacements(world, until=run.result.at)
+        if replacement.old.has_crashed and replacement.new.started_at >= since
+    )
     delay_s += max((behaviour.metrics_cache_s or 0.0) for behaviour in schedule.brokers)
     check_durations_s = [ended - began for began, ended in world.checks if began >= since]
     check_cycle_s = schedule.check_interval_s + max(check_durations_s, default=0.0)
     return delay_s + 2 * check_cycle_s >= schedule.unhealthy_time_limit_s
 
 
+def restarted_node_crashed(run: "SimulatedRun") -> bool:
+    """Return whether a node crashed after the run saw it come back, as safety.rst defines that.
+
+    Without systemd, a crash looks like any other new process, so it takes two replacements.
+    """
+    replaced = list(replacements(run.world, until=run.result.at))
+    unexplained = [replacement for replacement in replaced if not replacement.is_under_systemd]
+    has_crash = any(replacement.is_crash_under_systemd for replacement in replaced)
+    return has_crash or len(unexplained) >= 2
+
+
+# `restarted_node_crashed` is not listed, because it allows only `broker-failed-again`.
 ALLOWED_FAILURES: dict[str, Callable[["SimulatedRun"], bool]] = {
     reason.__name__: reason
     for reason in (

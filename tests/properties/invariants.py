@@ -27,12 +27,13 @@ from kafka_rolling_restart.model.cluster_state import CAUGHT_UP_S
 from kafka_rolling_restart.model.progress import Record, State
 from kafka_rolling_restart.roll.marker import read
 from kafka_rolling_restart.signals import SILENCE_S
-from tests.properties.allowed_failures import ALLOWED_FAILURES
+from tests.properties.allowed_failures import ALLOWED_FAILURES, restarted_node_crashed
 from tests.simulation.background_load import GC_S, STALL_S, BackgroundPartition
 from tests.simulation.clock import REQUEST_TIMEOUT_S
 from tests.simulation.kraft import MetadataSnapshot
 from tests.simulation.nodes import FETCH_S, Node
 from tests.simulation.records import SentCommand
+from tests.simulation.replacements import Replacement, replacements
 from tests.simulation.schedule import KRAFT, OTHER_NODE, FaultKind, Schedule
 from tests.simulation.servers import Server, SimulatedJvm
 from tests.simulation.world import MAX_HIDDEN_LAG_S, VOTERS, World
@@ -92,6 +93,10 @@ class SimulatedRun:
     def was_terminated(self) -> bool:
         """Whether the run was terminated, so that the tool could not finish its restarts."""
         return self.result.exit_code is None or self.second_signal_at is not None
+
+    @property
+    def stopped_for_crash(self) -> bool:
+        return self.result.exit_code in (4, 5) and self.world.ending.code == "broker-failed-again"
 
     @property
     def max_staleness_s(self) -> float:
@@ -241,6 +246,38 @@ def stops_nothing_after_external_restart_while_lock_was_lost(
 def begins_no_batch_after_a_signal(run: SimulatedRun) -> None:
     """No batch begins after a signal."""
     assert not any(stop.signalled for stop in first_stops_of_batches(run))
+
+
+def begins_no_batch_after_a_crash(run: SimulatedRun) -> None:
+    """No batch begins after a node has come back, crashed, and been restarted by systemd.
+
+    This covers the crashes up to the last health check before the stop, as far as metrics and the
+    quorum can show them by then. `may_miss_crash` has the limits from safety.rst.
+    """
+    for stop in first_stops_of_batches(run):
+        last_check_began_at, _ = stop.checks[-1]
+        until = last_check_began_at - run.max_staleness_s - run.quorum_detection_s
+        for replacement in replacements(run.world, until):
+            if replacement.is_crash_under_systemd:
+                assert may_miss_crash(run, replacement, stop), (
+                    f"node {replacement.server.id} crashed at {replacement.old.exited_at}, "
+                    f"but node {stop.server.id} was stopped at {stop.at}"
+                )
+
+
+def may_miss_crash(run: SimulatedRun, crash: Replacement, stop: SentCommand) -> bool:
+    """Return whether the node's host could not show a crash to the tool before this stop."""
+    # A deliberate restart clears systemd's count of restarts.
+    was_count_cleared = any(
+        crash.new.started_at < jvm.started_at < stop.at and not jvm.is_auto_restart
+        for jvm in crash.server.jvms
+    )
+    loses_query = any(fault.kind is FaultKind.HOST_QUERY_LOST for fault in run.schedule.faults)
+    has_warned = any(
+        f" {crash.server.id} (n" in line for line in run.world.lines_with("process-check-failed")
+    )
+    was_unverified = has_warned and (has_host_fault(run.schedule) or loses_query)
+    return crash.is_during_return or was_count_cleared or was_unverified
 
 
 def exits_promptly_after_a_second_signal(run: SimulatedRun) -> None:
@@ -541,6 +578,8 @@ def is_mistaken_for_up(run: SimulatedRun, server: Server) -> bool:
     )
     if run.result.at - failed_at <= slowest_response_s(run.schedule) + TOOL_SHUTDOWN_S:
         return True  # it may have failed after it was last checked
+    if is_starting_after_late_crash(run, server):
+        return True
     # With KRaft, the tool detects a dead broker at once, because its port is closed. A dead
     # controller can be missed, because the quorum still lists it as caught up for `CAUGHT_UP_S`.
     if isinstance(server, Node):
@@ -556,6 +595,21 @@ def is_mistaken_for_up(run: SimulatedRun, server: Server) -> bool:
         still_registered = since_disruption_s <= run.world.session_s + REQUEST_TIMEOUT_S
     hidden_by_its_proxy = run.result.is_registry_down and run.max_staleness_s > 0
     return still_registered or hidden_by_its_proxy
+
+
+def is_starting_after_late_crash(run: SimulatedRun, server: Server) -> bool:
+    """Return whether a supervisor is starting a node whose crash came too late for the final check.
+
+    The exit can be much later than that check, if metrics time out or the lock's coordinator is
+    loading. ZooKeeper still lists a crashed broker until its session expires.
+    """
+    checked_at = run.world.final_check_at
+    *earlier_jvms, jvm = (jvm for jvm in server.jvms if jvm.started_at <= run.result.at)
+    if checked_at is None or not jvm.is_auto_restart:
+        return False
+    crashed = earlier_jvms[-1]
+    hidden_s = 0.0 if run.world.is_kraft else run.world.session_s
+    return had_registered_by(crashed, checked_at) and crashed.exited_at >= checked_at - hidden_s
 
 
 def slowest_response_s(schedule: Schedule) -> float:
@@ -1162,8 +1216,13 @@ def fails_only_for_an_allowed_reason(run: SimulatedRun) -> None:
     """The run exits with code 0 unless one of `ALLOWED_FAILURES` applies.
 
     This is the liveness property. A tool that never restarted anything would satisfy most of the
-    other invariants.
+    other invariants. A crash allows only `broker-failed-again`. With exit code 4, nothing but a
+    crash allows that code.
     """
+    if run.stopped_for_crash:
+        if restarted_node_crashed(run):
+            return
+        assert run.result.exit_code == 5, "no restarted node has crashed"
     assert run.result.exit_code == 0 or any(applies(run) for applies in ALLOWED_FAILURES.values())
 
 

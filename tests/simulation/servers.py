@@ -34,6 +34,8 @@ class SimulatedJvm:
     registered_at: float | None = None  # when it first registered
     killed_by_tool: bool = False  # one of the tool's commands killed it as its last step
     exited_at: float | None = None
+    has_crashed: bool = False
+    is_auto_restart: bool = False  # the supervisor launched it after a crash
     wrote_clean_shutdown_file: bool = False
     boot: int = 0  # the boot of the host during which it started
 
@@ -163,6 +165,7 @@ class Server(StrictAttributes):
         if not jvm.alive:
             return
         self.last_disrupted_at = self._clock.time
+        jvm.has_crashed = True
         self._exit(jvm)
         if self.should_run and self.behaviour.restarts_on_crash:
             self._clock.call_later(self.behaviour.restart_delay_s, self._auto_restart)
@@ -238,6 +241,7 @@ class Server(StrictAttributes):
             restarts = self.restarts
             self.launch()
             self.restarts = restarts + 1
+            self.jvm.is_auto_restart = True
 
     def _schedule_step(self, jvm: SimulatedJvm, seconds: float, step: Callable[[], None]) -> None:
         """Run ``step`` after ``seconds``.

@@ -580,3 +580,39 @@ SMALL_QUORUMS = st.builds(
     one_of(1, 2),
     one_of(1, 3),
 )
+
+
+def _with_crash_after_restart(
+    schedule: Schedule, uptime_s: float, crash_count: int, unit_counts_restarts: bool
+) -> Schedule:
+    """Put every node under a supervisor, and let its first new processes crash.
+
+    Each crashes about ``uptime_s`` after it has joined the cluster. The crashes of the other
+    strategies rarely have a supervisor, and mostly occur during a start.
+    """
+
+    def crashing(node: BrokerBehaviour) -> BrokerBehaviour:
+        start_s = node.responds_after_s + node.log_recovery_s + node.registers_after_s
+        return replace(
+            node,
+            crashes_after_s=(start_s + uptime_s,) * crash_count,
+            restarts_on_crash=True,
+            unit_counts_restarts=unit_counts_restarts,
+        )
+
+    controllers = (*schedule.controllers, *[BrokerBehaviour()] * schedule.voters)[: schedule.voters]
+    return replace(
+        schedule,
+        brokers=tuple(map(crashing, schedule.brokers)),
+        controllers=tuple(map(crashing, controllers)),
+    )
+
+
+def with_crashes(schedules: st.SearchStrategy[Schedule]) -> st.SearchStrategy[Schedule]:
+    return st.builds(
+        _with_crash_after_restart,
+        schedules.map(_with_few_faults) | schedules,
+        uptime_s=st.integers(10, 90).map(float),
+        crash_count=one_of(1, 1, 2, 5),
+        unit_counts_restarts=one_of(True, True, True, False),
+    )

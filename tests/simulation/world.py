@@ -54,7 +54,7 @@ from tests.simulation.schedule import (
     Signal,
     TaskBehaviour,
 )
-from tests.simulation.servers import RUNNING, SESSION_S, Server
+from tests.simulation.servers import RUNNING, SESSION_S, Server, SimulatedJvm
 from tests.simulation.ssh import SimulatedSshHost
 from tests.simulation.workloads import add_mixed_workload
 from tests.simulation.zookeeper import TOOL_SESSION_S, Ensemble
@@ -183,6 +183,10 @@ class RecordingWatch(ClusterWatch):
             self.world.state_durations_s.append(state.answered_at - state.asked_at)
         return state
 
+    def missing(self, *arguments: Any, **options: Any) -> Any:
+        self.world.final_check_at = self.world.clock.now()
+        return super().missing(*arguments, **options)
+
     def blocking_partitions(self, ids: Collection[int], *args: Any) -> Any:
         if ids:
             self.world.placement_read_at = self.world.clock.now()
@@ -200,7 +204,7 @@ class RecordingWatch(ClusterWatch):
 
 
 class RecordingRoll(Roll):
-    """A `Roll` that records its batches.
+    """A `Roll` that records its batches, and the processes that it sees come back.
 
     If the partition placement is unknown (ZooKeeper), the schedule sets the batch size.
     """
@@ -213,6 +217,12 @@ class RecordingRoll(Roll):
             batch = left[: self.world.schedule.max_unavailable]
         self.world.batches.append(batch)
         return batch
+
+    def mark_back(self, broker: Broker, jvm: Jvm, back_at: float, **changes: Any) -> None:
+        server = self.world.servers[broker.id - 1]
+        by_pid = {process.pid: process for process in server.jvms}
+        self.world.seen_back.setdefault(server, (by_pid[jvm.pid], self.world.clock.now()))
+        super().mark_back(broker, jvm, back_at, **changes)
 
 
 @dataclass
@@ -233,6 +243,9 @@ class World(StrictAttributes):
     # Nodes that were stopped by the stop command of another node.
     also_stopped: list[Server] = field(default_factory=list)
     batches: list[Sequence[Broker]] = field(default_factory=list)
+    # For each restarted node, the process in which the run first saw it come back, and when the run
+    # recorded that, which is one host query later.
+    seen_back: dict[Server, tuple[SimulatedJvm, float]] = field(default_factory=dict)
     # For each prompt, the number of stops so far and the number of brokers being restarted.
     prompts: list[tuple[int, int]] = field(default_factory=list)
     # The tool's requests in order, each as its time, target and kind.
@@ -245,6 +258,7 @@ class World(StrictAttributes):
     def __post_init__(self) -> None:
         self.began = self.created = self.clock.now()
         self.last_gate_check_at = 0.0  # when the last cluster check before a stop began
+        self.final_check_at: float | None = None  # when the last round of the final check began
         self.roll: Any = None  # set when a run begins
         self.has_begun = False  # the preflight is over
         self._czxid = 10

@@ -17,6 +17,7 @@ from tests.simulation.strategies import (
     SHARED_HOST_SCHEDULES,
     SMALL_QUORUMS,
     busy,
+    with_crashes,
 )
 from tests.support.effort import effort
 
@@ -41,6 +42,7 @@ ZOOKEEPER_WITH_LISTENERS = "zookeeper and brokers with open ports"
 EXPORTERS = "zookeeper with exporters"
 SHARED_HOST = "several nodes on a machine"
 FAULT_BEFORE_STOP = "kraft right before a stop"
+CRASHES = "crashes after a restart"
 SCHEDULES_BY_CLUSTER_KIND = {
     ZOOKEEPER: SCHEDULES,
     ZOOKEEPER_WITH_LISTENERS: SCHEDULES.map(_with_usable_listener),
@@ -52,6 +54,9 @@ SCHEDULES_BY_CLUSTER_KIND = {
     "busy kraft": busy(KRAFT_SCHEDULES),
     "busy zookeeper": busy(SCHEDULES | SCHEDULES.map(_with_usable_listener)),
     "one or two voters": SMALL_QUORUMS,
+    CRASHES: with_crashes(
+        KRAFT_SCHEDULES | SCHEDULES | SCHEDULES.map(_with_usable_listener) | EXPORTER_SCHEDULES
+    ),
 }
 
 

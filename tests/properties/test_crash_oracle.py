@@ -1,0 +1,120 @@
+"""The invariants must catch a tool that misses a crash, and one that stops without a crash."""
+
+from dataclasses import replace
+
+import pytest
+
+from kafka_rolling_restart.roll import crashes, ending, wait
+from kafka_rolling_restart.rules.replacement import Cause
+from tests.properties.invariants import (
+    INVARIANTS,
+    SimulatedRun,
+    begins_no_batch_after_a_crash,
+    fails_only_for_an_allowed_reason,
+    invariant_holds,
+    reports_only_running_nodes_as_back,
+)
+from tests.simulation.schedule import (
+    KRAFT,
+    ZOOKEEPER,
+    BrokerBehaviour,
+    Fault,
+    FaultKind,
+    Schedule,
+    Signal,
+    TaskBehaviour,
+)
+from tests.support.worlds.random_schedules import (
+    CRASHES,
+    SCHEDULES_BY_CLUSTER_KIND,
+    sample_schedules,
+)
+
+UNDER_SYSTEMD = BrokerBehaviour(restarts_on_crash=True)
+CRASH = Fault(FaultKind.CRASHES, after_stop=1, delay_s=15.0)  # broker 1 is back after about 7 s
+SCHEDULE = Schedule(brokers=(UNDER_SYSTEMD,) * 2, registry=KRAFT, check_count=5, faults=(CRASH,))
+
+
+def test_stop_for_a_crash_violates_no_invariant():
+    run = SimulatedRun(SCHEDULE)
+
+    assert run.stopped_for_crash
+    for invariant in INVARIANTS:
+        invariant(run)
+
+
+def test_random_schedules_catch_a_tool_that_does_not_check_for_crashes(monkeypatch):
+    monkeypatch.setattr(wait, "require_no_crashes", lambda _roll: None)
+
+    runs = map(SimulatedRun, sample_schedules(SCHEDULES_BY_CLUSTER_KIND[CRASHES], 30))
+
+    assert not all(invariant_holds(begins_no_batch_after_a_crash, run) for run in runs)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"faults": (replace(CRASH, kind=FaultKind.RESTARTED_EXTERNALLY),)},
+        {"brokers": (replace(UNDER_SYSTEMD, unit_counts_restarts=False),) * 2},
+    ],
+    ids=["a deliberate restart", "the first crash without systemd"],
+)
+def test_tool_that_stops_for_any_new_process_is_caught(changes, monkeypatch):
+    """The run has a task, with which a disturbed run may fail for any other reason."""
+    monkeypatch.setattr(crashes, "find_cause", lambda *_arguments: Cause.CRASH)
+
+    run = SimulatedRun(replace(SCHEDULE, pre_stop=TaskBehaviour(), **changes))
+
+    assert run.stopped_for_crash
+    assert not invariant_holds(fails_only_for_an_allowed_reason, run)
+
+
+@pytest.mark.parametrize(
+    "crash",
+    [replace(CRASH, delay_s=5.0), replace(CRASH, node_index=1)],
+    ids=["during the start", "of a node that was not restarted"],
+)
+def test_other_crashes_do_not_allow_the_stop(crash, monkeypatch):
+    run = SimulatedRun(replace(SCHEDULE, faults=(crash,), plan_size=1))
+    assert run.result.exit_code == 0
+    assert run.world.servers[crash.node_index].jvm.is_auto_restart
+
+    run.result.exit_code = 4
+    monkeypatch.setattr(SimulatedRun, "stopped_for_crash", True)
+
+    assert not invariant_holds(fails_only_for_an_allowed_reason, run)
+
+
+def test_tool_that_gives_up_early_after_a_crash_is_caught():
+    """The time in which the second process loads its coordinators is far below the time limit."""
+    broker = replace(UNDER_SYSTEMD, unit_counts_restarts=False, coordinator_load_s=10.0)
+    run = SimulatedRun(
+        replace(SCHEDULE, brokers=(broker,) * 2, plan_size=1, unhealthy_time_limit_s=150.0)
+    )
+    assert run.result.exit_code == 0
+
+    run.result.exit_code = 4
+
+    assert not invariant_holds(fails_only_for_an_allowed_reason, run)
+
+
+@pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
+def test_tool_that_ignores_a_crash_in_its_final_check_is_caught(registry, monkeypatch):
+    """The run is interrupted 25 s after the crash, while the next process recovers its logs."""
+    schedule = replace(
+        SCHEDULE,
+        registry=registry,
+        brokers=(replace(UNDER_SYSTEMD, log_recovery_s=40.0),) * 2,
+        faults=(replace(CRASH, delay_s=55.0),),
+        signals=(Signal(after_stop=1, delay_s=80.0),),
+    )
+    assert SimulatedRun(schedule).result.exit_code == 5
+
+    find_missing = ending._find_missing
+    monkeypatch.setattr(
+        ending,
+        "_find_missing",
+        lambda *arguments: replace(find_missing(*arguments), gone=(), replaced=()),
+    )
+
+    assert not invariant_holds(reports_only_running_nodes_as_back, SimulatedRun(schedule))
