@@ -6,7 +6,7 @@ restarted nodes throughout the roll, and the hosts of those that were away show 
 was replaced, and why. The responses are judged once the cluster is healthy.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from functools import partial
@@ -75,26 +75,16 @@ def require_no_crashes(roll: Roll, checks_all: bool = False) -> None:
     """Report each restarted node that has had another process. Raises `EndedEarly` if one has
     crashed. With ``checks_all``, also query the hosts of the nodes that were not seen to be
     away."""
-    known = roll.new_processes
-    known.suspects.update(node.id for node in roll.done if _has_other_jvm_in_metrics(roll, node))
-    suspects = known.suspects.copy()
-    known.suspects.difference_update(suspects)  # the thread may have added others
-
-    on_hosts = [node for node in roll.done if not roll.watch.metrics_of(node).shows_process]
-    unpinged = [node for node in on_hosts if node.id not in roll.watch.listeners.reached]
-    # the oldest restarts come first, and have run the change for the longest time
-    routine = on_hosts if checks_all else unpinged[:MAX_UNPINGED_QUERIES]
-    due_ids = suspects | known.unverified
-    nodes = [node for node in roll.done if node.id in due_ids or node in routine]
-    is_patient = checks_all or bool(suspects - known.unverified)
-    processes, crashes = _check(roll, nodes, LONG_QUERY_LIMIT_S if is_patient else QUERY_LIMIT_S)
-
+    suspects = _take_suspects(roll)
+    unverified = roll.new_processes.unverified
+    is_patient = checks_all or bool(suspects - unverified)
+    required_ids = suspects | unverified  # the run warns if it cannot check one of these
     if checks_all:
-        due_ids.update(node.id for node in unpinged)
-    unverified = [node for node in nodes if node.id in due_ids and processes[node].jvm is None]
-    known.unverified = {node.id for node in unverified}
-    for node in unverified:
-        _warn_of_unverified(roll, node, processes[node])
+        required_ids.update(node.id for node in _unpinged_nodes(roll))
+
+    nodes = _nodes_to_query(roll, required_ids, checks_all)
+    processes, crashes = _check(roll, nodes, LONG_QUERY_LIMIT_S if is_patient else QUERY_LIMIT_S)
+    _record_unverified(roll, required_ids, processes)
     if crashes:
         _raise_for(roll, crashes)
 
@@ -110,6 +100,45 @@ def report_at_end(roll: Roll, final: FinalState) -> None:
     for crash in crashes:
         text = crash.description.removesuffix(".")
         roll.report.warn(text, roll.label(crash.node), code=FAILED_AGAIN, is_urgent=True)
+
+
+def _take_suspects(roll: Roll) -> set[int]:
+    """Return the ids of the nodes that may have got a new process since the last call."""
+    pending = roll.new_processes.suspects
+    pending.update(node.id for node in roll.done if _has_other_jvm_in_metrics(roll, node))
+    suspects = pending.copy()
+    pending.difference_update(suspects)  # the thread may have added others
+    return suspects
+
+
+def _nodes_without_process_metrics(roll: Roll) -> list[Broker]:
+    return [node for node in roll.done if not roll.watch.metrics_of(node).shows_process]
+
+
+def _unpinged_nodes(roll: Roll) -> list[Broker]:
+    """Return the restarted nodes whose crash neither a ping nor their metrics would show."""
+    pinged_ids = roll.watch.listeners.reached
+    return [node for node in _nodes_without_process_metrics(roll) if node.id not in pinged_ids]
+
+
+def _nodes_to_query(roll: Roll, required_ids: set[int], checks_all: bool) -> list[Broker]:
+    """Return the required nodes, and those that are queried as a routine, in the plan's order."""
+    if checks_all:
+        routine = _nodes_without_process_metrics(roll)
+    else:
+        # the oldest restarts come first, and have run the change for the longest time
+        routine = _unpinged_nodes(roll)[:MAX_UNPINGED_QUERIES]
+    return [node for node in roll.done if node.id in required_ids or node in routine]
+
+
+def _record_unverified(
+    roll: Roll, required_ids: set[int], processes: Mapping[Broker, HostProcess]
+) -> None:
+    """Warn about each required node whose process is unknown, and keep it for the next check."""
+    nodes = [node for node in processes if node.id in required_ids and processes[node].jvm is None]
+    roll.new_processes.unverified = {node.id for node in nodes}
+    for node in nodes:
+        _warn_of_unverified(roll, node, processes[node])
 
 
 def _has_other_jvm_in_metrics(roll: Roll, node: Broker) -> bool:
