@@ -14,6 +14,7 @@ lab     ssh             openssh-client
 lab     ps              procps
 lab     setsid          util-linux
 jdk     javac-17        openjdk-17-jdk-headless
+jq      jq              jq
 systemd debootstrap     debootstrap
 systemd systemd-nspawn  systemd-container
 systemd nsenter         util-linux

@@ -1,6 +1,5 @@
 """Run the commands from README.rst and docs/ in a shell, against a real cluster."""
 
-import json
 import os
 import re
 import shutil
@@ -17,7 +16,6 @@ from .command import MODULE, RUN_TIMEOUT
 from .kraft import KraftLab
 from .lab import Lab
 
-CRON_SCHEDULE = re.compile(r"(?:[\d*]+ +){5}")
 README = [
     line for block in manual.literal_blocks(manual.README.read_text()) for line in block if line
 ]
@@ -53,9 +51,7 @@ class Shell:
     def run(self, command: str) -> subprocess.CompletedProcess[str]:
         """Run a documented command line, with the lab's addresses in place of the examples."""
         cluster = self._lab.zookeeper if isinstance(self._lab, Lab) else ""
-        lab_command = CRON_SCHEDULE.sub("", command).replace(
-            "-t main", "--bootstrap-server kafka1:9092"
-        )
+        lab_command = command.replace("-t main", "--bootstrap-server kafka1:9092")
         lab_command = re.sub(
             "kafka1:9092(,kafka2:9092)?", ",".join(self._lab.broker_list), lab_command
         )
@@ -110,8 +106,9 @@ def test_every_readme_command_passes_a_dry_run(kraft_lab: KraftLab, shell: Shell
 def test_documented_cron_line_rolls_silently_and_writes_its_report(
     kraft_lab: KraftLab, shell: Shell
 ) -> None:
-    cron_lines = [line for line in manual.literal_lines() if CRON_SCHEDULE.match(line)]
-    (line,) = [line for line in cron_lines if line.endswith("--report ~/kafka-roll.json")]
+    (line,) = [
+        job for job in manual.cron_jobs() if job.endswith("--quiet --report ~/kafka-roll.json")
+    ]
 
     result = shell.run(line)
 
@@ -159,26 +156,6 @@ def test_documented_task_runs_on_each_stopped_broker(kraft_lab: KraftLab, shell:
     install = "apt-get install -y -o Dpkg::Options::=--force-confold kafka=4.1.1"
     assert ssh_calls == [f"-n {host} sudo {install}" for host in hosts]
     assert kraft_lab.observer.restarted() == [1, 2, 3]
-
-
-def test_cron_line_pages_only_for_an_outage(shell: Shell) -> None:
-    """The documented cron line pages the operator by logging "Kafka: outage". The test replaces the
-    tool with a stub that exits with a given exit code, and writes a given code to its report."""
-    (line,) = [line for line in manual.literal_lines() if "logger -p" in line]
-    shell.add_program("logger", '#!/bin/sh\necho "$@"\n')
-
-    def pages_for(exit_code: int, code: str) -> bool:
-        report = f"echo '{json.dumps({'code': code}, indent=2)}' > ~/kafka-roll.json"
-        shell.replace_tool(f"#!/bin/sh\n{report}\nexit {exit_code}\n")
-        return "Kafka: outage" in shell.run(line).stdout
-
-    exit_codes = (0, 1, 2, 3, 4, 5, 6, 130, 137)
-    paging_exit_codes = [exit_code for exit_code in exit_codes if pages_for(exit_code, "other")]
-
-    assert paging_exit_codes == [1, 5, 137]  # an internal error, a broker that is down, SIGKILL
-    # Stalled clients are an outage too, although exit codes 3 and 4 do not page otherwise.
-    assert pages_for(exit_code=4, code="clients-stalled")
-    assert pages_for(exit_code=3, code="clients-stalled")
 
 
 def test_dry_run_over_zookeeper_touches_nothing(lab: Lab, tmp_path: Path) -> None:

@@ -3,13 +3,15 @@ has Restart=always. The login may not read the journal."""
 
 import json
 import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
 
-from tests.support.clusters.systemd_runs import STEP_TIMEOUT, launch
+from tests.support.clusters.systemd_runs import STEP_TIMEOUT, install_for_cron, launch, run_in_shell
+from tests.support.readers.manual import cron_job
 
-from ..lab.command import ExitCode, environment, run_printed_command
+from ..lab.command import ExitCode
 from ..lab.daemon import wait_for
 from .fleet import RUN_TIMEOUT
-from .network import on_the_bridge
 
 BACK = "is back"
 FAILED_AGAIN = "broker-failed-again"
@@ -49,8 +51,7 @@ def test_crash_that_is_over_before_a_pause_ends_stops_the_roll(fleet, tmp_path):
     assert "code=killed, status=9/KILL" in journal
 
     crashed = first.invocation
-    with on_the_bridge():
-        resumed = run_printed_command(f"{result.commands[-1]} --pause 0", environment(fleet.home))
+    resumed = run_in_shell(fleet, f"{result.commands[-1]} --pause 0")
     assert resumed.exit_code == 0, resumed.output
     assert first.invocation == crashed
     assert not {second.invocation, third.invocation} & set(untouched)
@@ -99,3 +100,56 @@ def test_other_crashes_do_not_stop_the_roll(fleet):
     assert result.exit_code == 0, result.output
     assert fleet.nodes[3].show("NRestarts") == "1"
     assert "[broker-restarted-by-others]" not in result.output
+
+
+def deploy(fleet, release):
+    """Change every unit, outside the directory that the nightly job gives to --if-newer."""
+    for node in fleet.brokers:
+        drop_in = f"[Service]\nEnvironment=RELEASE={release}\n"
+        node.system.write("etc/systemd/system/kafka.service.d/release.conf", drop_in)
+        node.system.run("systemctl daemon-reload")
+
+
+def running_releases(fleet):
+    return [
+        node.system.run(f"tr '\\0' '\\n' < /proc/{node.pid}/environ | sed -n s/^RELEASE=//p")
+        for node in fleet.brokers
+    ]
+
+
+def test_nightly_job_stays_stopped_until_the_recovery_steps_are_followed(fleet):
+    put_broker_1_first(fleet)
+    install_for_cron(fleet, check_count=10)
+    job = cron_job("--if-newer")
+    first = fleet.nodes[1]
+    deploy(fleet, "faulty")
+    for node in fleet.brokers:
+        node.system.run(f"touch {node.properties}")
+
+    old = first.invocation
+    with ThreadPoolExecutor() as executor:
+        run = executor.submit(run_in_shell, fleet, job)
+        wait_for("a new process runs", lambda: first.invocation != old and first.pid, STEP_TIMEOUT)
+        fleet.wait_healthy()
+        time.sleep(4)  # the quiet run sees the broker come back, but cannot complete a streak
+        first.signal(signal.SIGKILL)
+    first_night = run.result()
+    assert (first_night.exit_code, first_night.code) == (ExitCode.ENDED_EARLY, FAILED_AGAIN)
+
+    second_night = run_in_shell(fleet, job)
+    assert running_releases(fleet) == ["faulty", "", ""]
+    (emailed_line,) = second_night.output.strip().splitlines()
+    assert FAILED_AGAIN in emailed_line
+
+    # The steps in recovery.rst
+    deploy(fleet, "corrected")
+    original_command = job.partition(" || ")[2]
+    repair_command = original_command.replace("--if-newer /etc/kafka", "--broker-ids 1")
+    for command in (repair_command, first_night.commands[-1], "rm ~/kafka-roll.json"):
+        result = run_in_shell(fleet, command)
+        assert result.exit_code == 0, result.output
+    assert running_releases(fleet) == ["corrected"] * 3
+
+    third_night = run_in_shell(fleet, job)
+    assert third_night.output.strip() == ""
+    assert json.loads((fleet.home / "kafka-roll.json").read_text())["code"] == "nothing-to-restart"

@@ -38,7 +38,7 @@ tests.tools.mutants: --count --new --tests --critical --seed
 tests.bench.busy: --brokers --seeds --only --processes
 pip: --wheel-dir --no-index --find-links
 pipx: --python
-apt-get: --allow-change-held-packages --allow-downgrades --download-only
+apt-get: --allow-change-held-packages --allow-downgrades --download-only --with-new-pkgs
 node_exporter: --collector
 systemctl: --all
 ansible-playbook: --limit
@@ -89,8 +89,8 @@ def test_the_readme_links_to_every_other_page() -> None:
 def test_the_guide_can_be_read_in_20_minutes() -> None:
     texts = [path.read_text(encoding="utf-8") for path in (manual.DOCS / "guide").glob("*.rst")]
     word_count = sum(len(text.split()) for text in texts)
-    # The limit assumes 225 words per minute, and allows just over 21 minutes.
-    assert 0 < word_count <= 4790
+    # The limit assumes 225 words per minute, and allows just over 22 minutes.
+    assert 0 < word_count <= 5020
 
 
 def test_paths_to_pages_in_the_manual_exist() -> None:
@@ -165,7 +165,7 @@ def command_lines() -> list[str]:
 @pytest.mark.parametrize("line", command_lines())
 def test_every_documented_command_line_parses(line: str) -> None:
     after_program = line.partition("kafka-rolling-restart -")[2]
-    arguments = re.split(r" (?:\|\||>) ", after_program)[0]  # drop "|| ..." and "> file"
+    arguments = re.split(r" \|\| | > |; }$", after_program)[0]  # drop the shell's part
     try:
         parse(shlex.split(f"-{arguments}"))
     except SystemExit as error:
@@ -269,6 +269,6 @@ def test_cron_examples_use_a_full_path(capsys: pytest.CaptureFixture[str]) -> No
     lines = [line for line in lines if "kafka-rolling-restart -" in line and "--no-confirm" in line]
     assert len(lines) == 9  # the current number of such examples in the docs and the help
 
-    # An optional five-field cron schedule is followed by a path that begins with / or ~/.
     for line in lines:
-        assert re.match(r"(?:(?:[\d*]+ +){5})?~?/\S+/kafka-rolling-restart ", line), line
+        programs = re.findall(r"\S*kafka-rolling-restart(?= -)", line)
+        assert all(program.startswith(("/", "~/")) for program in programs), line

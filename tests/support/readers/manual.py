@@ -1,5 +1,6 @@
 """Access to the documentation: README.rst and the pages in docs/."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -53,3 +54,15 @@ def recipe_block(phrase: str, name: str = "recipes.rst") -> str:
     blocks = ("\n".join(block).strip() for block in literal_blocks(page(name)))
     (text,) = (block for block in blocks if phrase in block)
     return f"{text}\n"
+
+
+def cron_jobs() -> list[str]:
+    """Return the command of each crontab entry in the manual."""
+    entries = (re.fullmatch(r"(?:[\d*]+ +){5}(.*)", line) for line in literal_lines())
+    return [entry[1] for entry in entries if entry]
+
+
+def cron_job(phrase: str) -> str:
+    """Return the command of the one crontab entry that contains these words."""
+    (command,) = (command for command in cron_jobs() if phrase in command)
+    return command

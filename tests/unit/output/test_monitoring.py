@@ -121,6 +121,21 @@ def test_documented_pager_hook_fires_only_for_an_outage(tmp_path: Path) -> None:
 
 
 @needs_jq
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"status": 4, "code": "broker-failed-again"},
+        {"status": 4, "code": "window-over", "warnings": [{"code": "broker-failed-again"}]},
+    ],
+    ids=["the crash stops the run", "the window closes first"],
+)
+def test_documented_pager_hook_fires_for_a_crash(fields, tmp_path):
+    alert = posted_by_hook(PAGER_HOOK, {**BROKER_DOWN_EVENT, **fields}, tmp_path)
+
+    assert alert == {"summary": BROKER_DOWN_EVENT["text"], "source": "here", "severity": "critical"}
+
+
+@needs_jq
 def test_documented_silence_hook_acts_only_on_the_begin_event(tmp_path: Path) -> None:
     begin_event = {
         "event": "begin",
