@@ -24,6 +24,7 @@ from tests.simulation.schedule import (
     Signal,
     TaskBehaviour,
 )
+from tests.support.worlds import random_schedules
 from tests.support.worlds.random_schedules import (
     CRASHES,
     SCHEDULES_BY_CLUSTER_KIND,
@@ -45,6 +46,7 @@ def test_stop_for_a_crash_violates_no_invariant():
 
 def test_random_schedules_catch_a_tool_that_does_not_check_for_crashes(monkeypatch):
     monkeypatch.setattr(wait, "require_no_crashes", lambda _roll: None)
+    monkeypatch.setattr(random_schedules, "SEED", 1)  # also with KRR_EXAMPLES
 
     runs = map(SimulatedRun, sample_schedules(SCHEDULES_BY_CLUSTER_KIND[CRASHES], 30))
 

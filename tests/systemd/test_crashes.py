@@ -3,7 +3,6 @@ has Restart=always. The login may not read the journal."""
 
 import json
 import signal
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.support.clusters.systemd_runs import STEP_TIMEOUT, install_for_cron, launch, run_in_shell
@@ -121,17 +120,19 @@ def test_nightly_job_stays_stopped_until_the_recovery_steps_are_followed(fleet):
     put_broker_1_first(fleet)
     install_for_cron(fleet, check_count=10)
     job = cron_job("--if-newer")
+    report = fleet.home / "kafka-roll.json"
     first = fleet.nodes[1]
     deploy(fleet, "faulty")
     for node in fleet.brokers:
         node.system.run(f"touch {node.properties}")
 
-    old = first.invocation
+    def is_first_back():
+        brokers = json.loads(report.read_text())["brokers"] if report.exists() else []
+        return any(broker["id"] == 1 and broker["back"] for broker in brokers)
+
     with ThreadPoolExecutor() as executor:
         run = executor.submit(run_in_shell, fleet, job)
-        wait_for("a new process runs", lambda: first.invocation != old and first.pid, STEP_TIMEOUT)
-        fleet.wait_healthy()
-        time.sleep(4)  # the quiet run sees the broker come back, but cannot complete a streak
+        wait_for("broker 1 is back", is_first_back, STEP_TIMEOUT)
         first.signal(signal.SIGKILL)
     first_night = run.result()
     assert (first_night.exit_code, first_night.code) == (ExitCode.ENDED_EARLY, FAILED_AGAIN)
@@ -145,11 +146,13 @@ def test_nightly_job_stays_stopped_until_the_recovery_steps_are_followed(fleet):
     deploy(fleet, "corrected")
     original_command = job.partition(" || ")[2]
     repair_command = original_command.replace("--if-newer /etc/kafka", "--broker-ids 1")
-    for command in (repair_command, first_night.commands[-1], "rm ~/kafka-roll.json"):
-        result = run_in_shell(fleet, command)
-        assert result.exit_code == 0, result.output
+    repaired = run_in_shell(fleet, repair_command.removesuffix(" --report ~/kafka-roll.json"))
+    assert repaired.exit_code == 0, repaired.output
+    assert run_in_shell(fleet, job).output == second_night.output
+    resumed = run_in_shell(fleet, first_night.commands[-1])
+    assert resumed.exit_code == 0, resumed.output
     assert running_releases(fleet) == ["corrected"] * 3
 
     third_night = run_in_shell(fleet, job)
     assert third_night.output.strip() == ""
-    assert json.loads((fleet.home / "kafka-roll.json").read_text())["code"] == "nothing-to-restart"
+    assert json.loads(report.read_text())["code"] == "nothing-to-restart"

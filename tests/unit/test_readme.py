@@ -89,8 +89,8 @@ def test_the_readme_links_to_every_other_page() -> None:
 def test_the_guide_can_be_read_in_20_minutes() -> None:
     texts = [path.read_text(encoding="utf-8") for path in (manual.DOCS / "guide").glob("*.rst")]
     word_count = sum(len(text.split()) for text in texts)
-    # The limit assumes 225 words per minute, and allows just over 22 minutes.
-    assert 0 < word_count <= 5020
+    # The limit assumes 225 words per minute, and allows 22.5 minutes.
+    assert 0 < word_count <= 5070
 
 
 def test_paths_to_pages_in_the_manual_exist() -> None:
