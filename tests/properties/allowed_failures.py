@@ -58,9 +58,8 @@ def task_or_command_failed(run: "SimulatedRun") -> bool:
         SSH_FAULTS
     )
     could_not_run = task_lost_ssh or FaultKind.THREADS_EXHAUSTED in fault_kinds
-    return (
-        bool(run.world.task_failures) or stopped_wrong_node or failed_permanently or could_not_run
-    )
+    task_failed = any(failed_at <= run.result.at for failed_at in run.world.task_failures)
+    return task_failed or stopped_wrong_node or failed_permanently or could_not_run
 
 
 def had_outside_interference(run: "SimulatedRun") -> bool:
@@ -72,11 +71,14 @@ def had_outside_interference(run: "SimulatedRun") -> bool:
     fault_kinds = {fault.kind for fault in run.schedule.faults}
     world = run.world
     node_died = any(
-        server.last_disrupted_at and (len(server.jvms) > 1 or not server.alive)
-        for server in world.servers
+        node.last_disrupted_at and (node.has_new_jvm or not node.jvm.alive)
+        for node in run.result.nodes.values()
     )
+    # The exit itself makes every armed guard act, which is no reason for that exit.
     guard_acted = any(
-        guard.is_acting for server in world.servers for guard in world.guards_of(server)
+        guard.is_acting and guard.acting_since < run.result.at
+        for server in world.servers
+        for guard in world.guards_of(server)
     )
     started_externally = any(server.was_started_externally for server in world.servers)
     was_disturbed = node_died or guard_acted or started_externally
@@ -109,7 +111,7 @@ def reached_time_limit(run: "SimulatedRun") -> bool:
     for command in (*last_batch_stops, *starts):
         stop_returns_at = command.at + command.server.behaviour.stop.duration_s
         finished_at = max(command.runs_until, command.may_kill_until, stop_returns_at)
-        delay_s += finished_at - command.at
+        delay_s += min(finished_at, run.result.at) - command.at
     # A fenced broker has to catch up again afterwards, so add the longest catch-up time.
     if any(fault.kind is FaultKind.FENCED for fault in schedule.faults):
         delay_s += max(behaviour.catch_up_s for behaviour in schedule.brokers)
@@ -117,7 +119,7 @@ def reached_time_limit(run: "SimulatedRun") -> bool:
     delay_s += sum(
         replacement.server.behaviour.coordinator_load_s
         for replacement in replacements(world, until=run.result.at)
-        if replacement.old.has_crashed and replacement.new.started_at >= since
+        if replacement.old.has_crashed and since <= replacement.new.started_at <= run.result.at
     )
     delay_s += max((behaviour.metrics_cache_s or 0.0) for behaviour in schedule.brokers)
     check_durations_s = [ended - began for began, ended in world.checks if began >= since]
@@ -130,7 +132,11 @@ def restarted_node_crashed(run: "SimulatedRun") -> bool:
 
     Without systemd, a crash looks like any other new process, so it takes two replacements.
     """
-    replaced = list(replacements(run.world, until=run.result.at))
+    replaced = [
+        replacement
+        for replacement in replacements(run.world, until=run.result.at)
+        if replacement.new.started_at <= run.result.at
+    ]
     unexplained = [replacement for replacement in replaced if not replacement.is_under_systemd]
     has_crash = any(replacement.is_crash_under_systemd for replacement in replaced)
     return has_crash or len(unexplained) >= 2

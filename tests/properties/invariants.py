@@ -11,6 +11,9 @@ These terms are used below, in addition to the glossary in docs/development/arch
 - A run is *terminated* if it is killed or receives a second signal.
 - A node is *eventually up* if it is up once the simulation has continued for a while after the run.
 
+The servers, JVMs and guards of ``run.world`` show that later state. What the tool did and reported
+is judged by the state at its exit, in ``run.result``, so that a later event cannot excuse it.
+
 The exit codes are 0 (done), 1 (a bug in the tool), 3 (refused), 4 (stopped early), 5 (a broker may
 be down) and 128 + N (interrupted by signal N).
 """
@@ -126,16 +129,19 @@ class SimulatedRun:
         )
 
     def jvms_since(self, stop: SentCommand) -> list[SimulatedJvm]:
-        return [jvm for jvm in stop.server.jvms if jvm.started_at >= stop.at]
+        """Return the JVMs that were launched since a stop, as they were when the tool exited."""
+        return [jvm for jvm in self.result.nodes[stop.server].jvms if jvm.started_at >= stop.at]
 
     def came_back(self, stop: SentCommand) -> bool:
         """Return whether the stop had no effect, or the broker registered with a new JVM.
 
-        A JVM that one of the tool's commands killed is not counted.
+        A JVM that one of the tool's commands killed is not counted. This includes the time after
+        the run, when the guard may start the broker, or a command may kill it.
         """
         return had_no_effect(stop) or any(
             jvm.registered_at is not None and not jvm.killed_by_tool
-            for jvm in self.jvms_since(stop)
+            for jvm in stop.server.jvms
+            if jvm.started_at >= stop.at
         )
 
     def start_attempts(self, stop: SentCommand) -> list[SentCommand]:
@@ -522,9 +528,10 @@ def lists_unfinished_nodes_in_resume_command(run: SimulatedRun) -> None:
     }
     tasks = [*world.tasks.pre_stop, *world.tasks.post_stop, *world.tasks.post_start]
     for server in world.planned:
-        all_tasks_ran = all((task.when, server.id) in world.tasks_done for task in tasks)
+        all_tasks_ran = all((task.when, server.id) in run.result.tasks_done for task in tasks)
         was_restarted = (
-            any(stop.server is server for stop in world.stops) or server.jvm is not server.jvms[0]
+            any(stop.server is server for stop in world.stops)
+            or run.result.nodes[server].has_new_jvm
         )
         assert str(server.id) in resume_ids or (all_tasks_ran and was_restarted), (
             f"broker {server.id} is missing from the resume command"
@@ -538,7 +545,7 @@ def succeeds_only_if_all_restarted_and_healthy(run: SimulatedRun) -> None:
     after the last stop.
     """
     if run.result.exit_code == 0:
-        assert all(server.jvm is not server.jvms[0] for server in run.world.planned)
+        assert all(run.result.nodes[server].has_new_jvm for server in run.world.planned)
         assert was_healthy_during_streak(run, tuple(run.world.checks))
         last_stop_at = max((stop.at for stop in run.world.stops), default=0.0)
         assert count_checks_since(run.world.checks, last_stop_at) >= run.schedule.check_count
@@ -568,13 +575,14 @@ def is_mistaken_for_up(run: SimulatedRun, server: Server) -> bool:
 
     This includes a node whose JVM has just died and been relaunched by a supervisor.
     """
-    since_disruption_s = run.result.at - server.last_disrupted_at
+    at_exit = run.result.nodes[server]
+    since_disruption_s = run.result.at - at_exit.last_disrupted_at
     blocked_from, blocked_until = run.world.last_blocked_write
-    if blocked_until == run.result.at and blocked_from <= server.last_disrupted_at:
+    if blocked_until == run.result.at and blocked_from <= at_exit.last_disrupted_at:
         # The node failed after the final check, while a blocked report write delayed the exit.
         return True
     failed_at = max(
-        server.last_disrupted_at, *(jvm.stop_requested_at or 0.0 for jvm in server.jvms)
+        at_exit.last_disrupted_at, *(jvm.stop_requested_at or 0.0 for jvm in at_exit.jvms)
     )
     if run.result.at - failed_at <= slowest_response_s(run.schedule) + TOOL_SHUTDOWN_S:
         return True  # it may have failed after it was last checked
@@ -589,7 +597,7 @@ def is_mistaken_for_up(run: SimulatedRun, server: Server) -> bool:
     still_registered = (
         server.id in run.result.registered and since_disruption_s <= run.world.session_s
     )
-    if server.jvm.frozen_until >= run.result.at - REQUEST_TIMEOUT_S:
+    if at_exit.jvm.frozen_until >= run.result.at - REQUEST_TIMEOUT_S:
         # The final check waited for the frozen broker until the request timed out. The registration
         # that the check read can therefore be one timeout older.
         still_registered = since_disruption_s <= run.world.session_s + REQUEST_TIMEOUT_S
@@ -604,7 +612,7 @@ def is_starting_after_late_crash(run: SimulatedRun, server: Server) -> bool:
     loading. ZooKeeper still lists a crashed broker until its session expires.
     """
     checked_at = run.world.final_check_at
-    *earlier_jvms, jvm = (jvm for jvm in server.jvms if jvm.started_at <= run.result.at)
+    *earlier_jvms, jvm = run.result.nodes[server].jvms
     if checked_at is None or not jvm.is_auto_restart:
         return False
     crashed = earlier_jvms[-1]
@@ -652,7 +660,7 @@ def may_get_status_command(run: SimulatedRun, server: Server) -> bool:
     # for a node that is slow to check.
     final_check_s = 2 * REQUEST_TIMEOUT_S + HIDDEN_STALENESS_S + total_suspension_s(run.schedule)
     node_check_s = 2 * server.behaviour.process_search_s + server.behaviour.response_time_s
-    if server.last_disrupted_at >= run.result.at - final_check_s - node_check_s:
+    if run.result.nodes[server].last_disrupted_at >= run.result.at - final_check_s - node_check_s:
         return True
     # This node may have died unnoticed while the tool was starting nodes stopped by accident.
     if run.world.also_stopped:
@@ -894,7 +902,7 @@ def reports_the_outcome_of_each_stop(run: SimulatedRun) -> None:
     for stop in run.world.stops:
         (record,) = [record for record in report.records if record.broker.id == stop.server.id]
         if record.state is State.RESTARTED:
-            assert run.was_launched_after_stop(stop.server.jvms[-1]) or len(stop.server.jvms) > 1
+            assert run.result.nodes[stop.server].has_new_jvm
             assert record.down_s is not None
             assert record.new is not None
             assert record.old is not None

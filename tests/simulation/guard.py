@@ -40,7 +40,7 @@ class GuardScript(StrictAttributes):
         self._checks_left_for_old_process = 0.0
         self._task_limit_s = 0.0
         self._lines_received = 0
-        self.is_acting = False
+        self.acting_since: float | None = None
         self.has_ended = False
         self._checks = 0  # the number of checks since the run went silent
         self._checks_up = 0  # for how many checks a new process has been running
@@ -53,6 +53,10 @@ class GuardScript(StrictAttributes):
     @property
     def is_armed(self) -> bool:
         return self._old_jvm is not None and not self.has_ended
+
+    @property
+    def is_acting(self) -> bool:
+        return self.acting_since is not None
 
     # The tool's side of the connection
 
@@ -111,7 +115,7 @@ class GuardScript(StrictAttributes):
     def _bring_node_back(self) -> None:
         if self.is_acting or self.has_ended:
             return
-        self.is_acting = True
+        self.acting_since = self._clock.time
         self._printed.append("acting")
         if self.line.startswith("task"):
             self._start_nothing_before(CHECKS_AFTER_TASK)

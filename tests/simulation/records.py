@@ -36,6 +36,22 @@ class SentCommand:
     last_gate_check_at: float = 0.0  # when the last cluster check before a stop began
 
 
+@dataclass(frozen=True)
+class NodeAtExit:
+    """A node's history up to the tool's exit. Its `Server` keeps changing after that."""
+
+    jvms: tuple[SimulatedJvm, ...]  # copies, so they cannot be compared with a server's own
+    last_disrupted_at: float
+
+    @property
+    def jvm(self) -> SimulatedJvm:
+        return self.jvms[-1]
+
+    @property
+    def has_new_jvm(self) -> bool:
+        return len(self.jvms) > 1
+
+
 @dataclass(slots=True)
 class RunResult:
     """How a run ended, and the true state at that time and a while later."""
@@ -45,6 +61,8 @@ class RunResult:
     up_at_exit: frozenset[int]  # brokers whose JVM is alive and registered
     registered: frozenset[int]  # brokers that are registered, even if their JVM has exited
     is_registry_down: bool  # the tool could not use the registry
+    nodes: dict[Server, NodeAtExit]
+    tasks_done: frozenset[tuple[str, int]]  # a command on a host may still finish after the exit
     # Brokers that were up after the simulation had continued for a while.
     eventually_up: frozenset[int] = frozenset()
     internal_error: str = ""

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Collection, Sequence
+from copy import copy
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
@@ -43,7 +44,7 @@ from tests.simulation.machine import Machine, unit_of
 from tests.simulation.metrics import Exporter, Proxy
 from tests.simulation.nodes import Node
 from tests.simulation.quorum import Controllers
-from tests.simulation.records import RunResult, SentCommand
+from tests.simulation.records import NodeAtExit, RunResult, SentCommand
 from tests.simulation.schedule import (
     KRAFT,
     BrokerBehaviour,
@@ -847,12 +848,18 @@ class World(StrictAttributes):
             for server in self.servers
             if any(guard.is_armed for guard in self.guards_of(server))
         )
+        nodes = {
+            server: NodeAtExit(tuple(map(copy, server.jvms)), server.last_disrupted_at)
+            for server in self.servers
+        }
         return RunResult(
             exit_code,
             at=self.clock.now(),
             up_at_exit=self._up_ids(),
             registered=registered,
             is_registry_down=is_unreachable,
+            nodes=nodes,
+            tasks_done=frozenset(self.tasks_done),
             internal_error=traceback,
             stopping=stopping,
             guarded=guarded,

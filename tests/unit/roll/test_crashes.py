@@ -25,7 +25,7 @@ from tests.support.effort import effort
 from tests.support.fakes.common import no_warning
 from tests.support.readers.html_report import text_of
 from tests.support.samples.html_reports import sample_run
-from tests.support.worlds.crashes import crashing
+from tests.support.worlds.crashes import INTERRUPTED_AFTER_CRASH, crashing
 
 FAILED_AGAIN = "broker-failed-again"
 BY_OTHERS = "broker-restarted-by-others"
@@ -130,6 +130,13 @@ def test_resume_command_finishes_after_crashes_in_a_batch():
     assert "This also affects broker 3 (n3)" in world.ending.message
     assert world.run_resume_command().exit_code == 0
     assert world.stopped_batches() == [[2, 4]]
+
+
+def test_broker_that_is_still_starting_after_a_crash_may_be_down():
+    world = World(INTERRUPTED_AFTER_CRASH)
+
+    assert "broker 1 (n1)" in world.run_expecting(5)
+    assert world.ending.code == FAILED_AGAIN
 
 
 def test_message_quotes_the_errors_in_the_log():
@@ -246,6 +253,18 @@ def test_host_that_does_not_respond_is_queried_again(cluster):
 
     assert_stopped_by_crash(world, [1, 2, 3])
     assert len(world.lines_with("process-check-failed")) == 1
+
+
+def test_crash_during_a_pause_is_found_if_the_query_at_its_return_fails():
+    """Only the pings see that broker 3 is away, and its host refuses SSH just as it returns."""
+    outage = Fault(FaultKind.SSH_REFUSED, 2, after_stop=4, delay_s=55.0, duration_s=15.0)
+    world = world_with(
+        crash(3, after_stop=4, delay_s=50.0),
+        outage,
+        brokers=(UNDER_SYSTEMD,) * 7,
+        operator=Operator(pause_s=100.0),
+    )
+    assert_stopped_by_crash(world, [1, 2, 3, 4])
 
 
 def test_host_that_never_responds_does_not_stop_the_roll():
