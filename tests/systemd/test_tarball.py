@@ -18,6 +18,7 @@ from .rootfs import OPERATOR, SERVICE_USER
 
 OLD = "/srv/kafka-4.1"
 NEW = "/srv/kafka-4.4"
+UNPACKED = "/srv/kafka_2.13-4.4.0"  # the new release, as the guide's commands unpack it
 LINK = "/srv/kafka"
 START = "bin/kafka-server-start.sh"
 PROPERTIES = "config/server.properties"
@@ -245,30 +246,68 @@ def with_tls_listener(properties):
     return properties + store
 
 
-def test_documented_tarball_recipe_upgrades_a_broker(releases, tmp_path):
-    """The test runs the tarball commands from upgrade.rst, which must upgrade the broker from Kafka
-    4.1 to 4.4. It replaces /opt with /srv in them, because other tests use /opt/kafka. The broker
-    has a TLS listener, whose private key store is in the release."""
+def recipe(containing):
+    """Return a block of upgrade.rst, with /srv for /opt, because other tests use /opt/kafka."""
+    return recipe_block(containing, "upgrade.rst").replace("/opt", "/srv")
 
-    def recipe(containing):
-        return recipe_block(containing, "upgrade.rst").replace("/opt", "/srv")
 
-    key_store = CertificateAuthority(tmp_path).issue("broker", "127.0.0.1").read_text()
-    releases.write(f"{OLD}/config/ssl/broker.pem", key_store, 0o600)
-    releases.system.run(f"chown -R {SERVICE_USER} {OLD}/config/ssl && chmod 700 {OLD}/config/ssl")
-    releases.write(f"{OLD}/{PROPERTIES}", with_tls_listener(releases.full_properties))
-    releases.start_old_release("link")
+def recipe_arguments(release=UNPACKED):
+    """Return the guide's options that switch a broker to this release."""
+    arguments = shlex.split(recipe("ln -sfn").replace("\\\n", " ").replace(UNPACKED, release))
+    return arguments[arguments.index("--watch-clients") :]
+
+
+def prepare_as_documented(releases):
     # The tarball has Kafka's sample settings, which the recipe must replace with the broker's.
     releases.write_new_properties("log.dirs=/tmp/kraft-combined-logs\nlog.retention.hours=168\n")
     # Kafka's tarball has no logs directory.
     options = "-I 'gzip -1' --exclude logs --transform s,^kafka-4.4,kafka_2.13-4.4.0,"
     releases.system.run(f"tar -cf /kafka_2.13-4.4.0.tgz {options} -C /srv kafka-4.4")
-    releases.system.run(f"set -e; cd /\n{recipe('tar -xzf')}")
+    releases.system.run(f"set -e; rm -rf {UNPACKED}; cd /\n{recipe('tar -xzf')}")
+
+
+def test_documented_tarball_recipe_upgrades_a_broker_and_rolls_it_back(releases, tmp_path):
+    """The broker has a TLS listener, whose private key store is in the release."""
+    key_store = CertificateAuthority(tmp_path).issue("broker", "127.0.0.1").read_text()
+    releases.write(f"{OLD}/config/ssl/broker.pem", key_store, 0o600)
+    releases.system.run(f"chown -R {SERVICE_USER} {OLD}/config/ssl && chmod 700 {OLD}/config/ssl")
+    releases.write(f"{OLD}/{PROPERTIES}", with_tls_listener(releases.full_properties))
+    releases.start_old_release("link")
+    prepare_as_documented(releases)
     copy = re.search("``([^`]*)`` for a directory", page("upgrade.rst"))[1]
-    releases.system.run(f"{copy} {LINK}/config/ssl /srv/kafka_2.13-4.4.0/config/")
-    arguments = shlex.split(recipe("ln -sfn").replace("\\\n", " "))
+    releases.system.run(f"{copy} {LINK}/config/ssl {UNPACKED}/config/")
 
-    result = releases.roll(*arguments[arguments.index("--watch-clients") :])
-
+    result = releases.roll(*recipe_arguments())
     assert result.exit_code == 0
     assert "Kafka 4.4.0 instead of 4.1.1" in result.output
+
+    result = releases.roll(*recipe_arguments(OLD))
+    assert result.exit_code == 0
+    assert "Kafka 4.1.1 instead of 4.4.0" in result.output
+
+
+# Each mistake has a command that makes it on a prepared host, and a pattern for the printed cause.
+MISTAKES = {
+    "a forgotten host": (f"rm -r {UNPACKED}", "can't cd to"),
+    "a private release": (f"chmod 700 {UNPACKED}", f"{START}.: Permission denied"),
+    "no logs directory": (f"rmdir {UNPACKED}/logs", "logs/..: No such file"),
+    "a logs directory of root": (f"chown root {UNPACKED}/logs", "logs/..: Permission denied"),
+    "a private copy": (f"chmod 600 {UNPACKED}/{PROPERTIES}", f"{PROPERTIES}: Permission denied"),
+    "the sample file": (f"cp {NEW}/{PROPERTIES} {UNPACKED}/config", f"{PROPERTIES} differ"),
+}
+
+
+@pytest.mark.parametrize("mistake", MISTAKES)
+def test_documented_tarball_recipe_stops_no_broker_on_an_unprepared_host(releases, mistake):
+    command, cause = MISTAKES[mistake]
+    releases.start_old_release("link")
+    prepare_as_documented(releases)
+    releases.system.run(command)
+    pid = releases.node.pid
+
+    result = releases.roll(*recipe_arguments())
+
+    assert releases.node.pid == pid
+    assert result.code == "task-failed"
+    assert re.search(cause, result.last_message)
+    assert releases.system.run(f"readlink {LINK}") == OLD

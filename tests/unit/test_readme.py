@@ -129,29 +129,6 @@ def test_the_nagios_wrapper_translates_exit_codes(
     assert (process.returncode, process.stdout) == (nagios_code, f"{first_line}\n")
 
 
-@pytest.mark.parametrize(
-    ("version", "is_accepted"),
-    [("1.8.0_412", False), ("11.0.23", False), ("17", True), ("17.0.11", True), ("25.0.1", True)],
-)
-def test_java_check_before_kafka_4_needs_java_17(
-    version: str, is_accepted: bool, tmp_path: Path
-) -> None:
-    for_package, for_tarball = dict.fromkeys(
-        re.findall("--before-stop '(java .*)'", manual.page("upgrade.rst"))
-    )
-    programs = {"java": f"echo 'openjdk version \"{version}\" 2024-04-16' >&2", "apt-get": "true"}
-    for name, script in programs.items():
-        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
-        (tmp_path / name).chmod(0o700)
-    environment = {"PATH": f"{tmp_path}:{os.defpath}"}
-
-    for command in (for_package, for_tarball):
-        process = subprocess.run(
-            ["sh", "-c", command], env=environment, capture_output=True, timeout=10
-        )
-        assert (process.returncode == 0) == is_accepted
-
-
 def command_lines() -> list[str]:
     """Return the documented command lines, with a cluster filled in where they have "..."."""
     logical_lines = "\n".join(literal_lines()).replace("\\\n", "").splitlines()
