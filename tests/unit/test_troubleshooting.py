@@ -197,7 +197,7 @@ def codes_of_exit_code_5() -> set[str]:
 def test_the_list_begins_with_each_code_of_exit_code_5() -> None:
     """--explain first lists the codes after which a broker may be down."""
     broker_down_codes = {
-        entry.code for entry in CATALOGUE if entry.may_be_down == "yes, exit code 5"
+        entry.code for entry in CATALOGUE if entry.may_be_down.endswith("exit code 5")
     }
     assert broker_down_codes == codes_of_exit_code_5()
     assert set(listed_codes()[: len(broker_down_codes)]) == broker_down_codes
