@@ -74,12 +74,7 @@ def had_outside_interference(run: "SimulatedRun") -> bool:
         node.last_disrupted_at and (node.has_new_jvm or not node.jvm.alive)
         for node in run.result.nodes.values()
     )
-    # The exit itself makes every armed guard act, which is no reason for that exit.
-    guard_acted = any(
-        guard.is_acting and guard.acting_since < run.result.at
-        for server in world.servers
-        for guard in world.guards_of(server)
-    )
+    guard_acted = any(run.guard_took_over(server) for server in world.servers)
     started_externally = any(server.was_started_externally for server in world.servers)
     was_disturbed = node_died or guard_acted or started_externally
     has_tasks_or_lost_lock = world.tasks.any or world.lock.lost_between is not None

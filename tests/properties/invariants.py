@@ -133,16 +133,21 @@ class SimulatedRun:
         return [jvm for jvm in self.result.nodes[stop.server].jvms if jvm.started_at >= stop.at]
 
     def came_back(self, stop: SentCommand) -> bool:
-        """Return whether the stop had no effect, or the broker registered with a new JVM.
+        """Return whether the broker registered with a new JVM.
 
         A JVM that one of the tool's commands killed is not counted. This includes the time after
         the run, when the guard may start the broker, or a command may kill it.
         """
-        return had_no_effect(stop) or any(
+        return any(
             jvm.registered_at is not None and not jvm.killed_by_tool
             for jvm in stop.server.jvms
             if jvm.started_at >= stop.at
         )
+
+    def guard_took_over(self, server: Server) -> bool:
+        """Return whether a guard acted before the tool's exit, which makes any armed guard act."""
+        guards = self.world.guards_of(server)
+        return any(guard.is_acting and guard.acting_since < self.result.at for guard in guards)
 
     def start_attempts(self, stop: SentCommand) -> list[SentCommand]:
         """Return the starts that reached a stopped broker's host after its old process exited."""
@@ -313,7 +318,11 @@ def leaves_no_broker_down(run: SimulatedRun) -> None:
     - The guard ran a start command that kills the broker.
     """
     for stop in run.world.stops:
-        if stop.server.id in run.result.eventually_up or run.came_back(stop) or run.was_terminated:
+        if run.was_terminated or had_no_effect(stop):
+            continue
+        # A tool that starts nothing gets no credit for a start by the guard after the run.
+        was_started = run.jvms_since(stop) or run.start_attempts(stop)
+        if was_started and (stop.server.id in run.result.eventually_up or run.came_back(stop)):
             continue
         if takes_effect_after_run(run, stop):
             assert run.result.exit_code == 5 or returned_within_time_limit(run, stop), (
@@ -426,8 +435,7 @@ def was_killed_by_guard_start(run: SimulatedRun, stop: SentCommand) -> bool:
     The kill can come long after the broker is back. The tool waits only for its own commands to
     finish, not for the guard's.
     """
-    guard_has_acted = any(guard.is_acting for guard in run.world.guards_of(stop.server))
-    return guard_has_acted and any(
+    return run.guard_took_over(stop.server) and any(
         command.kills_after_s for command in stop.server.behaviour.start_attempts
     )
 

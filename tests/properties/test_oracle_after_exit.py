@@ -9,6 +9,7 @@ from tests.properties.invariants import (
     SimulatedRun,
     fails_only_for_an_allowed_reason,
     invariant_holds,
+    leaves_no_broker_down,
     may_get_status_command,
     reports_only_running_nodes_as_back,
     starts_stopped_nodes_even_without_quorum,
@@ -88,3 +89,11 @@ def test_later_start_by_the_guard_does_not_excuse_a_missing_start():
 
     assert 1 in run.result.eventually_up
     assert not invariant_holds(starts_stopped_nodes_even_without_quorum, run)
+    assert not invariant_holds(leaves_no_broker_down, run)
+
+
+def test_later_kill_by_the_guards_start_does_not_excuse_a_missing_start():
+    run = give_up(1.0, BrokerBehaviour(start_attempts=(CommandBehaviour(kills_after_s=200.0),)))
+
+    assert run.world.servers[0].jvms[1].killed_by_tool
+    assert not invariant_holds(leaves_no_broker_down, run)
