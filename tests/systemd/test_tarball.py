@@ -305,7 +305,7 @@ def test_documented_tarball_recipe_stops_no_broker_on_an_unprepared_host(release
     releases.system.run(command)
     pid = releases.node.pid
 
-    result = releases.roll(*recipe_arguments())
+    result = releases.roll(*recipe_arguments(), "--unhealthy-time-limit", "60")
 
     assert releases.node.pid == pid
     assert result.code == "task-failed"
