@@ -18,6 +18,8 @@ from tests.simulation.schedule import (
     KRAFT,
     BrokerBehaviour,
     CommandBehaviour,
+    Fault,
+    FaultKind,
     Schedule,
     Signal,
     TaskBehaviour,
@@ -97,3 +99,15 @@ def test_later_kill_by_the_guards_start_does_not_excuse_a_missing_start():
 
     assert run.world.servers[0].jvms[1].killed_by_tool
     assert not invariant_holds(leaves_no_broker_down, run)
+
+
+def test_tool_that_cannot_reach_the_host_may_leave_the_start_to_the_guard():
+    broker = BrokerBehaviour(start_attempts=(CommandBehaviour(takes_effect=False),) * 4)
+    outage = Fault(FaultKind.SSH_REFUSED, after_stop=1, delay_s=10.0, duration_s=30000.0)
+    task = TaskBehaviour(duration_s=40.0)
+
+    run = SimulatedRun(Schedule(brokers=(broker,) * 2, post_stop=task, faults=(outage,)))
+
+    assert run.world.starts == []
+    assert not run.jvms_since(run.world.stops[0])
+    leaves_no_broker_down(run)
