@@ -107,6 +107,22 @@ def test_partitions_in_metrics_hold_the_stop_even_during_their_grace(state, grac
     }
 
 
+def test_broker_that_leaves_while_metrics_are_read_holds_the_stop():
+    cluster = Cluster()
+    cluster.state = None  # so the check reads the metrics
+    assert not check_cluster(cluster.probe()).reasons
+
+    def read_while_broker_2_leaves():
+        cluster.registry.observe = FakeRegistry(members=[1, 3]).observe
+        return HEALTHY_READING
+
+    cluster.sources[3].read = read_while_broker_2_leaves
+
+    reasons = check_cluster(cluster.probe()).reasons
+
+    assert [reason.code for reason in reasons] == ["broker-not-registered"]
+
+
 @pytest.mark.parametrize(
     ("last_reading", "age_s", "batch", "within_s", "is_held"),
     [

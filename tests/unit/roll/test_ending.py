@@ -121,6 +121,23 @@ def test_final_check_takes_3_s_after_a_second_signal_if_the_registry_hangs() -> 
     assert ended_at - second_signal_at == pytest.approx(3, abs=0.1)
 
 
+def test_broker_is_still_reported_down_if_the_final_recheck_cannot_see_it() -> None:
+    """Broker 1 crashes after its restart, and a signal stops the run.
+
+    The final check finds that the broker has left the cluster. Before the recheck 1 s later, the
+    registry and the metrics become unreachable.
+    """
+    world = SingleRestartWorld(
+        BrokerBehaviour(crashes_after_s=(8.0,)),
+        Fault(FaultKind.REGISTRY_UNREACHABLE, after_stop=1, delay_s=40.5, duration_s=99.0),
+        Fault(FaultKind.PROXY_DOWN, after_stop=1, delay_s=40.5, duration_s=99.0),
+        signals=(Signal(after_stop=1, delay_s=40.0),),
+    )
+
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
+    assert world.ending.code == "broker-failed-again"
+
+
 @pytest.mark.parametrize(("culprit_id", "late_id"), [(1, 2), (2, 1)])
 def test_late_broker_does_not_hide_that_a_foreign_kafka_was_stopped(
     culprit_id: int, late_id: int
@@ -246,6 +263,27 @@ def test_after_a_bug_the_start_is_retried_every_15_s_until_the_time_limit(
     )
     assert start_delays_s == expected_delays_s
     assert f"{expected_text}. Check whether it is running" in message
+
+
+def test_after_a_bug_a_start_sent_before_the_old_process_exited_is_repeated() -> None:
+    """The first start exits with code 0 but has no effect, because the old process still runs.
+
+    That process exits during the 15 s that the run waits after the start.
+    """
+    world = SingleRestartWorld(BrokerBehaviour(exits_after_s=10.0))
+    roll = world.roll = world.make_roll()
+    broker = roll.plan[0]
+    restart = roll.restarts[broker.id] = restart_of(roll, broker)
+    restart.prepare_stop()
+    roll.mark_stopping(broker)
+    # The bug occurs in the first wait after the stop command.
+    restart.rest = raising(INTERNAL_ERROR)  # type: ignore[method-assign]
+
+    outcome = run_and_conclude(roll, lambda: Stop(restart).run(no_blocker))
+
+    assert outcome.code == "defect"
+    assert restart.is_back_by_now()
+    assert len(world.starts) == 2
 
 
 def test_after_a_bug_no_broker_waits_for_the_start_of_another() -> None:

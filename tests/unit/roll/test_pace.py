@@ -138,6 +138,16 @@ def test_resume_command_keeps_if_newer_only_after_a_lockout():
     )
 
 
+def test_resume_command_with_tasks_skips_no_broker_after_a_lockout():
+    """A run with tasks has no ``began``: a broker needs its tasks even after a manual restart."""
+    call = Call("krr", parse(["-t", "main", "--task", "drain"]).typed)
+    pace_after_lockout = Pace(stalled_at=datetime(2026, 12, 18, 4, 0, tzinfo=timezone.utc))
+
+    line = resume_line(call, began=None, ids=[1, 2], pace=pace_after_lockout)
+
+    assert line == "krr -t main --task drain --broker-ids 1,2"
+
+
 def test_plan_warns_if_the_window_is_too_short() -> None:
     """Three brokers each need 110 s of health checks before their stop (12 checks, 10 s apart).
 
