@@ -1,7 +1,7 @@
 """The settings that a broker is running with, and what its restart changes."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import NamedTuple
 
@@ -66,6 +66,9 @@ class Change:
     is_setting: bool = True
     """Whether DescribeConfigs shows it after the restart."""
 
+    def with_note(self, note: str) -> "Change":
+        return replace(self, note=f"{self.note}; {note}" if self.note else note)
+
 
 @dataclass(frozen=True)
 class LostLine:
@@ -116,6 +119,9 @@ class DataLoss:
     """Whether the broker may have run with that file."""
     emptied_partition: str = ""
     """If it came back without its data: one partition that shows this, such as orders-0."""
+    removed_dirs: tuple[str, ...] | None = None
+    """If it came back without its data: which of its several directories have left log.dirs.
+    None if that is not known, as in a later run: the recovery marker does not keep them."""
     old_volumes: tuple[str, ...] = ()
     """The anonymous volumes that its previous container has left behind, as NAME:DESTINATION."""
     was_erasable: bool = False

@@ -48,8 +48,8 @@ def group_changes(records: Iterable[Record]) -> list[ChangeGroup]:
         change = general if len(nodes) > 1 else examples[general]
         key = (change.name, change.status)
         if variants[key] > MAX_VARIANTS and not change.is_risky:
-            note = "; ".join(filter(None, (change.note, "other nodes have other values")))
-            change = first_variant.setdefault(key, replace(change, note=note))
+            example = change.with_note("other nodes have other values")
+            change = first_variant.setdefault(key, example)
         merged.setdefault(change, []).extend(nodes)
     groups: dict[tuple[Status, str], list[Change]] = {}
     for change, nodes in merged.items():

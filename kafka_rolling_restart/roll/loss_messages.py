@@ -175,6 +175,15 @@ def _restore_data(node: Broker, loss: DataLoss) -> list[str]:
             "volume or a host directory. If you have a backup of the old one, restore it there "
             "instead. Nothing else recovers deleted records",
         ]
+    if loss.removed_dirs:
+        return [
+            f"Restore the previous log.dirs of {node}, including {', '.join(loss.removed_dirs)}. "
+            "Do not move or delete its other log directories: they have intact partitions, or "
+            "records that were written since the restart",
+            f"Check that a restored directory of {node} still contains {loss.emptied_partition}. "
+            "If not, mount its disk, or move the data back",
+            _move_copies(node),
+        ]
     return _restore_directory(node, loss)
 
 
@@ -194,11 +203,17 @@ def _attach_volumes(node: Broker, loss: DataLoss) -> list[str]:
 
 def _restore_directory(node: Broker, loss: DataLoss) -> list[str]:
     steps = [
-        f"Find the old log directory of {node}: inside the previous release, or on a disk or "
-        "volume that is not mounted or attached. If it was under /tmp, on tmpfs, on a deleted "
-        "volume or among a removed container's own files, you may need a backup, and the broker "
-        f"needs persistent storage instead. It contains {loss.emptied_partition}"
+        f"Find the old log directory of {node}: at its previous path, inside the previous release, "
+        "or on a disk or volume that is not mounted or attached. If it was under /tmp, on tmpfs, "
+        "on a deleted volume or among a removed container's own files, you may need a backup, and "
+        f"the broker needs persistent storage instead. It contains {loss.emptied_partition}"
     ]
+    if loss.removed_dirs is None:
+        steps.append(
+            f"If {node} had several log directories, and the old one was removed from log.dirs, "
+            "restore the previous log.dirs, and SKIP the next step: the other directories have "
+            "intact partitions"
+        )
     if len(loss.log_dirs) == 1:
         directory = loss.log_dirs[0]
     else:
@@ -207,12 +222,17 @@ def _restore_directory(node: Broker, loss: DataLoss) -> list[str]:
         f"Set aside {directory} on {node.host}, and keep it: the records that were written since "
         "the restart are in it. Then move or mount the old directory in its place"
     )
-    if len(loss.log_dirs) != 1:
-        steps.append(
-            "If Kafka has created partitions of the old directory again in another log directory, "
-            "set those aside too. It does not start with two copies of a partition"
-        )
+    if len(loss.log_dirs) != 1 or loss.removed_dirs is None:
+        steps.append(_move_copies(node))
     return steps
+
+
+def _move_copies(node: Broker) -> str:
+    return (
+        f"If {node} has created partitions of the old directory again in another log directory, "
+        "move only those new copies out of it, and keep them. Kafka does not start with two copies "
+        "of a partition"
+    )
 
 
 def _moves(node: Broker, loss: DataLoss) -> list[str]:

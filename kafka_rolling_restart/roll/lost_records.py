@@ -144,11 +144,19 @@ class OffsetComparison:
             return None
         # An erasable directory is the wrong place to restore to, so no step may name it.
         log_dirs = running_log_dirs(settings) if settings and not was_erasable else ()
+        old_settings = roll.running_settings.get(node.id)
+        removed_dirs = None
+        if log_dirs and isinstance(old_settings, RunningSettings):
+            old_dirs = running_log_dirs(old_settings)
+            removed_dirs = tuple(path for path in old_dirs if path not in log_dirs)
+            if len(old_dirs) == 1:  # the steps can put it in the place of the new one
+                removed_dirs = ()
         return DataLoss(
             reason=reason,
             log_dirs=log_dirs,
             has_run=True,
             emptied_partition=directory,
+            removed_dirs=removed_dirs,
             old_volumes=roll.hosts[node.id].abandoned_volumes(),
             was_erasable=was_erasable,
         )

@@ -118,6 +118,44 @@ def test_swapped_log_directory_aborts_the_roll_and_recovery_restores_every_recor
     assert "come back without its data" in dry_run.stderr, dry_run.output
 
 
+def test_steps_after_a_directory_left_log_dirs_restore_every_record(cluster):
+    """Broker 1 has a single-replica partition in each of two log directories."""
+    host = cluster.hosts[0]
+    kept, removed = host.directory / "data", host.directory / "second"
+    with cluster.admin() as admin:
+        topic = {"assignments": {0: [1], 1: [1], 2: [1]}, "configs": {"min.insync.replicas": "1"}}
+        admin.create_topics({"intact": topic}, wait_for_metadata=True)
+    write_records(cluster, "intact")
+    removed.mkdir()
+    meta = re.sub("directory.id=.*", "", (kept / "meta.properties").read_text())
+    (removed / "meta.properties").write_text(meta)
+    properties = host.directory / "server.properties"
+    with_one = properties.read_text()
+    with_both = with_one.replace(f"log.dirs={kept}", f"log.dirs={kept},{removed}")
+    properties.write_text(with_both)
+    host.restart()
+    cluster.wait_healthy()
+    create_single_replica_topic(cluster)  # Kafka chooses the directory with the fewest partitions
+    write_records(cluster, UNREPLICATED_TOPIC)
+    properties.write_text(with_one)
+
+    result = cluster.run(*ARGUMENTS, "--broker-ids", "1", timeout=500)
+
+    print(result.output)
+    assert (result.exit_code, result.code) == (ExitCode.BROKER_DOWN, LOSES_DATA)
+    restore_step, _check_step, copies_step, *_ = ending_of(result.stderr.splitlines()).steps
+    assert f"including {removed}. Do not move" in restore_step
+    properties.write_text(with_both)
+    assert "move only those new copies" in copies_step
+    for partition in removed.iterdir():
+        if (kept / partition.name).is_dir():
+            (kept / partition.name).rename(host.directory / partition.name)
+    host.start()
+    wait_for("every partition has a leader", lambda: elect_leaders(cluster), timeout=90)
+    assert count_records(cluster, UNREPLICATED_TOPIC) == RECORDS
+    assert count_records(cluster, "intact") == RECORDS
+
+
 @pytest.fixture
 def cluster_with_late_leaders(lab_cache):
     """Kafka 3.8 unfences a broker before it knows the ID of its new log directory. The broker then

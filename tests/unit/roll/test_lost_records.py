@@ -8,6 +8,7 @@ from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryUnavailabl
 from kafka_rolling_restart.model.traffic import PartitionId
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll import marker
+from kafka_rolling_restart.roll.loss_messages import recovery_steps
 from kafka_rolling_restart.roll.lost_records import read_offsets_before_stop
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule, TaskBehaviour
@@ -80,6 +81,39 @@ def test_steps_for_several_log_directories_cover_duplicate_partitions():
 
     assert "whichever of /a, /b is new" in steps
     assert "two copies" in steps
+
+
+def test_steps_keep_the_surviving_directory_if_another_has_left_log_dirs():
+    world = single_replica_cluster(offset_after_restart=0, file={"log.dirs": "/a,/b"})
+    world.in_file = {"log.dirs": "/a"}
+    steps = "\n".join(assert_first_broker_is_left_stopped(world).steps)
+
+    assert "Restore the previous log.dirs of broker 1 (n1), including /b." in steps
+    assert "two copies" in steps
+    assert "/a" not in steps
+
+    # A later run has only the marker, which does not say why the broker was empty.
+    (record,) = marker.read(world.lock.marker)
+    later_steps = recovery_steps([], {record.node: record.loss}, str, election="")
+    _, condition_step, set_aside_step, copies_step, *_ = later_steps
+    assert "restore the previous log.dirs, and SKIP the next step" in condition_step
+    assert "Set aside /a" in set_aside_step
+    assert "two copies" in copies_step
+
+    # Identical steps are printed once, but each broker of a batch needs these.
+    losses = dict.fromkeys([record.node, replace(record.node, id=2, host="n2")], record.loss)
+    batch_steps = "\n".join(recovery_steps([], losses, str, election=""))
+    assert (batch_steps.count("SKIP"), batch_steps.count("two copies")) == (2, 2)
+
+
+@pytest.mark.parametrize(
+    ("old_dirs", "advice"), [("/a", "Set aside /new"), ("/a,/b", "including /a, /b.")]
+)
+def test_steps_after_a_move_to_a_new_path_restore_every_old_directory(old_dirs, advice):
+    world = single_replica_cluster(offset_after_restart=0, file={"log.dirs": old_dirs})
+    world.in_file = {"log.dirs": "/new"}
+
+    assert advice in "\n".join(assert_first_broker_is_left_stopped(world).steps)
 
 
 @pytest.mark.parametrize("offset", [500, 990, 1000, 5000])
