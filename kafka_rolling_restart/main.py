@@ -62,6 +62,7 @@ from kafka_rolling_restart.roll.preflight import (
     preflight,
     refuse_earlier_commands,
 )
+from kafka_rolling_restart.roll.quorum_settings import require_safe_quorum_after_tasks
 from kafka_rolling_restart.roll.recorded_losses import RecordedLosses
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import (
@@ -286,6 +287,7 @@ def _restart_batches(roll: Roll) -> None:
         done_before = len(roll.done)
         restart_batch(roll, batch)
         require_valid_certificates(roll, batch)
+        require_safe_quorum_after_tasks(roll, batch)
         wait_after_restart(roll, batch)
         run_post_start_tasks(roll, batch)
         if len(roll.done) > done_before:

@@ -42,6 +42,7 @@ class Quorum:
     # of the voters by id, if the cluster reports them (3.9 and later)
     hosts: tuple[tuple[int, str], ...] = ()
     ports: tuple[tuple[int, int], ...] = ()
+    is_static: bool = False  # each node takes the voters from its controller.quorum.voters
 
     def replica(self, node_id: int) -> QuorumReplica | None:
         """Return a voter or an observer by its id, None if it is neither."""

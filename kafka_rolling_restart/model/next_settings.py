@@ -2,6 +2,15 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import Enum
+
+
+class SuperUsers(Enum):
+    """Why the authorizer of a controller may deny the nodes, as SuperUsers.java prints it."""
+
+    WITHOUT_ANONYMOUS = "without_anonymous"  # and the controller listener authenticates nobody
+    EMPTY = "empty"
+    UNVERIFIED = "unverified"  # the nodes' principals, or a config provider's value, are unknown
 
 
 @dataclass(frozen=True)
@@ -33,6 +42,8 @@ class NextSettings:
     """Where the properties file is on the host, if that is known."""
     is_path_certain: bool = True
     """False if the next start may read another file, as after a tarball upgrade."""
+    super_users: SuperUsers | None = None
+    """None unless the node is a controller whose authorizer may deny the nodes."""
 
     @property
     def names(self) -> set[str]:

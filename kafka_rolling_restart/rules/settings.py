@@ -6,6 +6,7 @@ from collections.abc import Callable
 from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 
+AUTHORIZER = "authorizer.class.name"
 # Kafka adds the missing one of these by itself.
 NODE_IDS = ("broker.id", "node.id")
 RETENTION_MS = {

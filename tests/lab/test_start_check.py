@@ -26,6 +26,7 @@ from kafka_rolling_restart.hosts.ssh.client import TAIL
 from kafka_rolling_restart.hosts.start_check.check import StartCheck
 from kafka_rolling_restart.hosts.start_check.response import LOG_DIRS, SETTINGS
 from kafka_rolling_restart.model.broker import Jvm
+from kafka_rolling_restart.model.next_settings import SuperUsers
 from kafka_rolling_restart.rules.certificates import judge_node
 from tests.support.local.node_process import node_process
 from tests.support.samples.certificates import CertificateAuthority, as_pkcs12, chain_of
@@ -926,3 +927,54 @@ def test_private_jars_are_a_standing_limit_of_a_restricted_login(node, public_ja
 
     assert node.check() == f"unchecked: {SETTINGS} {LOG_DIRS}"
     assert not node.start_check.result.failures
+
+
+AUTHORIZER = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+ADMIN = f"super.users=User:{SECRET}"  # `FakeNode.check` asserts that this name stays on the host
+PROTOCOL = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:"
+CONTROLLER_TLS = f"{PROTOCOL}SSL\n{KEY_STORE}"
+OWN_CLIENT_AUTH = "listener.name.controller.ssl.client.auth"
+ALLOW_EVERYONE = "allow.everyone.if.no.acl.found"
+VAULT = "config.providers=v\nconfig.providers.v.class=com.example.VaultProvider"
+COMBINED = """process.roles=broker,controller
+listeners=PLAINTEXT://127.0.0.1:19092,CONTROLLER://{address}"""
+
+
+@pytest.mark.parametrize(
+    ("lines", "conclusion"),
+    [
+        pytest.param([ADMIN], SuperUsers.WITHOUT_ANONYMOUS, marks=pytest.mark.plain_roll),
+        ([COMBINED, f"{ALLOW_EVERYONE}=false"], SuperUsers.WITHOUT_ANONYMOUS),
+        ([f"{ADMIN},User:ANONYMOUS"], SuperUsers.WITHOUT_ANONYMOUS),
+        ([f"{ADMIN} ; User:ANONYMOUS \r"], None),
+        ([f"{ALLOW_EVERYONE} = True "], None),
+        (["authorizer.class.name=com.example.Authorizer"], None),
+        ([KRAFT, "listeners=PLAINTEXT://{address}"], None),  # only a broker
+        ([ADMIN, CONTROLLER_TLS], SuperUsers.WITHOUT_ANONYMOUS),
+        ([ADMIN, CONTROLLER_TLS, f"{OWN_CLIENT_AUTH}=requested"], SuperUsers.UNVERIFIED),
+        ([CONTROLLER_TLS, "ssl.client.auth=required"], SuperUsers.EMPTY),
+        ([ADMIN, f"{PROTOCOL}SASL_PLAINTEXT"], SuperUsers.UNVERIFIED),
+        ([ADMIN, "principal.builder.class=com.example.Builder"], SuperUsers.UNVERIFIED),
+        ([VAULT, "super.users=${v:kafka:users}"], SuperUsers.UNVERIFIED),
+        ([VAULT, ALLOW_EVERYONE + "=${v:kafka:allow}"], SuperUsers.UNVERIFIED),
+        (
+            [FILE_PROVIDER, "super.users=User:${f:{dir}/secrets:right}"],
+            SuperUsers.WITHOUT_ANONYMOUS,
+        ),
+    ],
+)
+def test_controller_reports_whether_its_authorizer_accepts_the_nodes(node, lines, conclusion):
+    node.check(CONTROLLER, AUTHORIZER, *lines)
+
+    assert not node.start_check.result.broken
+    assert not node.start_check.result.failures
+    assert node.start_check.result.settings.super_users is conclusion
+
+
+@pytest.mark.parametrize("version", ["3.3", "3.9", NEWEST])
+def test_controller_listener_without_a_protocol_map_is_anonymous(node, version):
+    node.start(version=version)
+    without_map = KRAFT.rpartition("\n")[0]
+
+    assert node.check(CONTROLLER, AUTHORIZER, ADMIN, base_settings=without_map) == "ok"
+    assert node.start_check.result.settings.super_users is SuperUsers.WITHOUT_ANONYMOUS

@@ -390,6 +390,7 @@ class Machine(StrictAttributes):
                 yield f"check_hidden {name}" if value is None else f"check_value {name} {value}"
             yield f"check_definitions {b64encode(zlib.compress(DEFINITIONS)).decode()}"
             yield from ("check_properties_changed 0", f"check_version {server.installed_version}")
+            yield from self._world.findings_of(server)
 
     def _launch(self, server: Server, _pid: str) -> Iterator[str]:
         for value in ("0 0", "/usr/bin/java", "/opt/kafka/libs/*", f"/etc/kafka/{server.id}", ""):

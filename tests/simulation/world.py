@@ -1,7 +1,7 @@
 """Assemble the simulated cluster, inject its faults, and run the tool on it."""
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from copy import copy
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -377,6 +377,10 @@ class World(StrictAttributes):
     def file_of(self, server: Server) -> dict[str, str] | None:
         """Return the properties file of a node, or None if the check on its host cannot read it."""
         return None
+
+    def findings_of(self, server: Server) -> Iterable[str]:
+        """Return further lines that the check on a node's host prints about its properties file."""
+        return ()
 
     def high_watermark_of(self, server: Server) -> int | None:
         """Return the offset of a broker's partitions of "topic", or None if it leads none."""

@@ -548,6 +548,8 @@ class KafkaClient:
                 observers=tuple(_replica(observer, leader) for observer in partition.observers),
                 hosts=tuple((node.node_id, node.listeners[0].host) for node in nodes),
                 ports=tuple((node.node_id, node.listeners[0].port) for node in nodes),
+                # kafka-python returns None for the zero ID, and for a response before Kafka 3.9
+                is_static=not any(voter.replica_directory_id for voter in partition.current_voters),
             )
 
     def is_led_by_kraft(self, address: Address, timeout: float) -> bool:

@@ -104,6 +104,7 @@ class FakeReplica:
     id: int
     log_end: int = 100
     caught_up_ms: int = -1
+    directory_id: str | None = None  # None is sent as the zero ID, which static voters have
 
 
 @dataclass(frozen=True)
@@ -660,6 +661,7 @@ class Session(StrictAttributes):
             return [
                 {
                     "replica_id": replica.id,
+                    "replica_directory_id": replica.directory_id,
                     "log_end_offset": replica.log_end,
                     "last_caught_up_timestamp": replica.caught_up_ms,
                 }

@@ -346,6 +346,20 @@ def test_leader_election_covers_only_the_given_partitions(node: FakeKafka) -> No
             make_client().elect_preferred(node.address, requested_partitions, TIMEOUT_S)
 
 
+@pytest.mark.parametrize(
+    ("version", "has_ids", "is_static"), [(2, True, False), (2, False, True), (1, False, True)]
+)
+def test_quorum_is_static_if_its_voters_have_no_directory_ids(node, version, has_ids, is_static):
+    """Observers have an ID in both kinds of quorum."""
+    directory_id = "5f0e3c1a-7b52-4d0c-9a47-1c2b3d4e5f60"
+    node.state.versions = {"DescribeQuorum": version}
+    node.state.leader = 101
+    node.state.voters = (FakeReplica(101, directory_id=directory_id if has_ids else None),)
+    node.state.observers = (FakeReplica(1, directory_id=directory_id),)
+
+    assert make_client().quorum(node.address, TIMEOUT_S).is_static is is_static
+
+
 def test_quorum_reports_the_lag_of_its_members(node: FakeKafka) -> None:
     node.state.leader = 101
     node.state.epoch = 7

@@ -21,6 +21,7 @@ import java.util.Properties;
  *   <li>Build Kafka's configuration.
  *   <li>Check the log directories.
  *   <li>Set up the TLS and SASL of each listener.
+ *   <li>On a controller, check that the authorizer accepts the nodes.
  * </ol>
  *
  * It opens no connection and writes no file. A false refusal is worse than a miss, so a node is
@@ -272,6 +273,10 @@ public final class StartCheck {
         String first = controllers.isEmpty() ? "" : controllers.get(0).toUpperCase(Locale.ROOT);
         if (!names.contains(first)) {
             new Listener(this, first, protocols.getOrDefault(first, ""), false).check();
+        }
+        if (Settings.items(value("process.roles")).contains("controller")) {
+            // Kafka accepts a controller listener without an entry only if it defaults to PLAINTEXT.
+            new SuperUsers(settings, first, protocols.getOrDefault(first, "PLAINTEXT")).report(response);
         }
     }
 }

@@ -1,0 +1,135 @@
+"""Apply `rules/quorum_settings.py` to a roll: in the preflight, before each stop, and after a
+restart during which a task may have changed the file."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+
+from kafka_rolling_restart.errors import EndedEarly
+from kafka_rolling_restart.hosts.base import Readiness
+from kafka_rolling_restart.hosts.start_check.response import OUTCOMES
+from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
+from kafka_rolling_restart.model.next_settings import NextSettings
+from kafka_rolling_restart.model.severity import SKIP_CHECK, Fault, Moment, Severity
+from kafka_rolling_restart.model.verdict import Problem
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.running_settings import read_running_settings
+from kafka_rolling_restart.rules.quorum_settings import (
+    QuorumRisk,
+    find_denied_nodes,
+    find_missing_voters,
+)
+from kafka_rolling_restart.rules.settings import AUTHORIZER
+
+BROKEN = "configuration-broken"
+LEFT_TO_TASKS = (
+    "The node will be restarted anyway, because a task, --while-stopped or its start may fix this"
+)
+CORRECT_SOURCE = (
+    "If a task or --while-stopped writes the file, FIRST correct its source, or a resumed roll may "
+    f"spread the fault. Then correct the file on every controller and resume, or {SKIP_CHECK}"
+)
+
+
+def with_quorum_risks(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readiness]:
+    """Return what the preflight found on each host, with the risks to the quorum added."""
+    judged = {}
+    for node_id, host in ready.items():
+        node = roll.brokers[node_id]
+        for risk in _find_risks(roll, node, host.settings):
+            problem, severity = _describe(roll, node, risk, Moment.PLAN)
+            if severity is Severity.REFUSAL:
+                host = replace(host, problems=(*host.problems, problem))
+            else:
+                host = replace(host, warnings=(*host.warnings, problem))
+        judged[node_id] = host
+    return judged
+
+
+def require_safe_quorum(roll: Roll, node: Broker, planned: NextSettings | None) -> None:
+    """Raise `EndedEarly` if the restart would endanger the quorum, according to the check on the
+    host that has just run. A mere warning is not repeated if the ``planned`` settings had it."""
+    for risk in _find_risks(roll, node, roll.hosts[node.id].last_configuration.settings):
+        problem, severity = _describe(roll, node, risk, Moment.BEFORE_STOP)
+        if severity is Severity.REFUSAL:
+            raise EndedEarly(f"{node} was not stopped: {problem.text}", code=BROKEN)
+        if risk.is_fatal or risk not in _find_risks(roll, node, planned):
+            key = f"{node.id} {problem.text}"
+            roll.warn_once(problem.text, roll.label(node), code=BROKEN, key=key, is_urgent=True)
+
+
+def require_safe_quorum_after_tasks(roll: Roll, batch: Sequence[Broker]) -> None:
+    """Raise `EndedEarly` if a controller has started with a file that would have been refused. It
+    may look healthy, and the same tasks would leave that file on every other controller.
+
+    Call this after `require_valid_certificates`, which has checked such hosts again."""
+    messages = []
+    for node in batch:
+        if not node.is_controller or not _was_checked_after_tasks(roll, node):
+            continue
+        started_with = _as_edited(roll.hosts[node.id].last_configuration.settings)
+        planned = _as_edited(roll.planned_settings.get(node.id))
+        for risk in _find_risks(roll, node, started_with):
+            if risk.is_fatal:
+                roll.update_record(node, complete=False, problem=risk.harm)
+                messages.append(f"{node} was restarted with a faulty file: {risk}")
+            elif risk not in _find_risks(roll, node, planned):
+                text = (
+                    f"was restarted with a changed file: {risk}. The run continues, so interrupt "
+                    "it if in doubt, and correct any task or command that writes the file"
+                )
+                roll.report.warn(text, roll.label(node), code=BROKEN, is_urgent=True)
+    if messages:
+        raise EndedEarly(". ".join([*messages, CORRECT_SOURCE]), code=BROKEN)
+
+
+def _was_checked_after_tasks(roll: Roll, node: Broker) -> bool:
+    severity = roll.hosts[node.id].severity(Fault.CONFIGURATION, Moment.BEFORE_STOP)
+    is_back = node in roll.done and roll.watch.known_jvm(node.id) is not None
+    return is_back and severity is Severity.WARNING
+
+
+def _as_edited(settings: NextSettings | None) -> NextSettings | None:
+    """A file that a task has written is older than the new process, but is not yet proven."""
+    return settings and replace(settings, is_edited=True)
+
+
+def _find_risks(roll: Roll, node: Broker, upcoming: NextSettings | None) -> list[QuorumRisk]:
+    if upcoming is None:
+        return []
+    risks = []
+    if roll.has_static_quorum:
+        running = roll.running_settings.get(node.id)
+        readable = running if isinstance(running, RunningSettings) else None
+        risks.append(find_missing_voters(node, readable, upcoming))
+    if upcoming.super_users and upcoming.is_edited:
+        risks.append(find_denied_nodes(upcoming.super_users, _may_have_acls(roll)))
+    return [risk for risk in risks if risk]
+
+
+def _may_have_acls(roll: Roll) -> bool:
+    """Return whether a broker had an authorizer before this roll, or may have had one. The settings
+    of brokers outside the plan are requested here, once."""
+    brokers = [node for node in roll.brokers.values() if node.is_broker]
+    requests = {
+        broker.id: partial(read_running_settings, roll, broker)
+        for broker in brokers
+        if broker.id not in roll.running_settings
+    }
+    roll.running_settings.update(roll.clock.in_parallel(requests))
+    return any(
+        isinstance(running, Unreadable) or running.static.get(AUTHORIZER)
+        for running in (roll.running_settings[broker.id] for broker in brokers)
+    )
+
+
+def _describe(
+    roll: Roll, node: Broker, risk: QuorumRisk, moment: Moment
+) -> tuple[Problem, Severity]:
+    sentences = [str(risk)]
+    severity = Severity.WARNING
+    if risk.is_fatal:
+        severity = roll.hosts[node.id].severity(Fault.CONFIGURATION, moment)
+        sentences.append(LEFT_TO_TASKS if severity is Severity.WARNING else OUTCOMES[severity])
+    return Problem(". ".join(sentences), code=BROKEN, is_urgent=True), severity

@@ -1,0 +1,181 @@
+"""Rolls whose properties files would take down the quorum.
+
+Nodes 1 to 3 are brokers, and 4 to 6 are dedicated controllers. tests/lab/test_start_check.py has
+the conclusions about super.users that the hosts report here.
+"""
+
+from dataclasses import replace
+
+import pytest
+
+from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryDenied
+from tests.simulation.cli_world import CliWorld
+from tests.simulation.schedule import BrokerBehaviour, Schedule
+from tests.support.worlds.file_world import UPGRADE
+from tests.support.worlds.single_restart import raising
+
+VOTERS = {"controller.quorum.voters": "4@n4:9093,5@n5:9093,6@n6:9093"}
+AUTHORIZER = {"authorizer.class.name": "StandardAuthorizer"}
+CONTROLLERS = ("--roles=controllers", "--check-count=2")
+BROKEN = "configuration-broken"
+FAULTS = ["voters", "authorizer"]
+
+
+class QuorumWorld(CliWorld):
+    """A run with --quiet, so that only errors and urgent warnings are printed."""
+
+    is_quiet = True
+    file = VOTERS
+    super_users = ""
+    is_edited = True
+
+    def __init__(self, is_static=True, **schedule):
+        super().__init__(Schedule(brokers=(BrokerBehaviour(),) * 3, **schedule))
+        quorum = self.registry.quorum
+        self.registry.quorum = lambda *args: replace(quorum(*args), is_static=is_static)
+
+    def settings_of(self, server):
+        return VOTERS
+
+    def file_of(self, server):
+        return self.file
+
+    def findings_of(self, server):
+        if self.super_users and server.is_voter:
+            yield f"check_super_users {self.super_users}"
+        since_start_ms = 60_000 if self.is_edited and len(server.jvms) == 1 else -60_000
+        yield f"check_properties_changed {server.jvm.start_ms + since_start_ms}"
+
+    def restart_plan(self):
+        self.after_plan()
+        return super().restart_plan()
+
+    def after_plan(self):
+        pass
+
+    def deploy(self, fault):
+        self.file = {} if fault == "voters" else VOTERS
+        self.super_users = "without_anonymous" if fault == "authorizer" else ""
+
+    def verdict(self, *options):
+        self.arguments = options
+        try:
+            self.make_roll()
+        except Refused:
+            assert f"[{BROKEN}]" in self.output
+            assert "--no-configuration-check" in self.output
+            return "refused"
+        return "warned" if f"[{BROKEN}]" in self.output else "ok"
+
+
+@pytest.mark.parametrize(
+    ("cluster", "file", "options", "verdict"),
+    [
+        ({}, {}, CONTROLLERS, "refused"),
+        ({}, dict.fromkeys(VOTERS, ""), CONTROLLERS, "refused"),
+        ({"combined": True}, {}, (), "refused"),
+        ({}, {}, (), "warned"),
+        ({}, VOTERS, ["--roles=all"], "ok"),
+        ({}, dict.fromkeys(VOTERS), CONTROLLERS, "ok"),  # a config provider has the value
+        ({"is_static": False}, {}, ["--roles=all"], "ok"),
+        ({}, {}, [*CONTROLLERS, "--no-configuration-check"], "ok"),
+    ],
+)
+def test_static_quorum_needs_its_voters(cluster, file, options, verdict):
+    world = QuorumWorld(**cluster)
+    world.file = file
+
+    assert world.verdict(*options) == verdict
+
+
+def test_broker_that_already_runs_without_the_voters_gets_no_warning():
+    world = QuorumWorld()
+    world.file = {}
+    world.settings_of = lambda _server: {}
+
+    assert world.verdict() == "ok"
+
+
+@pytest.mark.parametrize(
+    ("super_users", "brokers", "verdict"),
+    [
+        ("without_anonymous", "no authorizer", "refused"),
+        ("empty", "no authorizer", "refused"),
+        ("without_anonymous", "one authorizer", "warned"),
+        ("empty", "unknown", "warned"),
+        ("unverified", "no authorizer", "warned"),
+        ("unverified", "one authorizer", "ok"),
+        ("unverified", "unknown", "ok"),
+    ],
+)
+def test_authorizer_is_refused_only_if_no_acl_can_allow_the_nodes(super_users, brokers, verdict):
+    world = QuorumWorld()
+    world.super_users = super_users
+    if brokers == "one authorizer":
+        world.settings_of = lambda server: AUTHORIZER if server.id == 3 else {}
+    elif brokers == "unknown":
+        world.registry.running_settings = raising(RegistryDenied("no DescribeConfigs ACL"))
+
+    assert world.verdict(*CONTROLLERS) == verdict
+
+
+def test_authorizer_of_an_unedited_file_is_not_judged():
+    world = QuorumWorld()
+    world.deploy("authorizer")
+    world.is_edited = False
+
+    assert world.run_cli(*CONTROLLERS).exit_code == 0
+    assert BROKEN not in world.output
+
+
+@pytest.mark.parametrize("is_in_plan", [True, False])
+def test_warning_is_printed_once_for_each_node(is_in_plan):
+    world = QuorumWorld()
+    world.super_users = "unverified" if is_in_plan else ""
+    world.after_plan = lambda: setattr(world, "super_users", "unverified")
+
+    assert world.run_cli(*CONTROLLERS).exit_code == 0
+    assert world.output.count(f"[{BROKEN}]") == 3
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_edit_after_the_plan_is_refused_before_the_stop(fault):
+    world = QuorumWorld()
+    world.after_plan = lambda: world.deploy(fault)
+
+    assert world.run_cli(*CONTROLLERS, "--unhealthy-time-limit=60").exit_code == ExitStatus.REFUSED
+    assert (world.ending.code, world.stopped_ids) == (BROKEN, [])
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_command_that_repairs_the_file_rolls_with_a_warning(fault):
+    world = QuorumWorld(post_stop=UPGRADE)
+    world.deploy(fault)
+    world.on_task_finished = lambda *_: world.deploy(fault="")
+
+    assert world.run_cli(*CONTROLLERS, "--while-stopped=deploy").exit_code == 0
+    assert f"[{BROKEN}]" in world.output
+    assert sorted(world.stopped_ids) == [4, 5, 6]
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_command_that_leaves_a_faulty_file_stops_the_roll_at_the_first_controller(fault):
+    world = QuorumWorld(post_stop=UPGRADE)
+    world.on_task_finished = lambda *_: world.deploy(fault)
+
+    assert world.run_cli(*CONTROLLERS, "--while-stopped=deploy").exit_code == ExitStatus.ENDED_EARLY
+    assert (world.ending.code, world.stopped_ids) == (BROKEN, [5])
+    assert "--broker-ids 5,6,4" in world.ending.commands[0]
+
+
+@pytest.mark.parametrize(("before", "count"), [("", 1), ("empty", 0)])
+def test_risk_that_is_not_refused_warns_if_the_command_has_caused_it(before, count):
+    """A cluster that has always relied on an ACL gets no warning from its monthly patch job."""
+    world = QuorumWorld(post_stop=UPGRADE)
+    world.settings_of = lambda _server: AUTHORIZER
+    world.is_edited = False
+    world.super_users = before
+    world.on_task_finished = lambda *_: setattr(world, "super_users", "empty")
+
+    assert world.run_cli(*CONTROLLERS, "--broker-ids=5", "--while-stopped=deploy").exit_code == 0
+    assert world.output.count(f"[{BROKEN}]") == count
