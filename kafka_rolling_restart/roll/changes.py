@@ -19,6 +19,11 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_topic_settings
 from kafka_rolling_restart.rules.certificates import find_certificate_changes
 from kafka_rolling_restart.rules.changes import as_read_at_start, compare, with_outcome
+from kafka_rolling_restart.rules.controller_settings import (
+    BrokerSettings,
+    describe_lower_min_isr,
+    describe_migration,
+)
 
 CHANGES = "setting-changes"
 ERASES_LOG_DIR = ("reboot-loses-data", "stop-loses-data")  # the codes of those warnings
@@ -101,9 +106,16 @@ def report_changes(roll: Roll) -> None:
                 roll.report.warn(line, code=CHANGES, is_urgent=True, brief=brief)
             else:
                 roll.report.say(line, code=CHANGES, brief=brief)
+    brokers = [_settings_of(roll, node) for node in roll.plan if node.is_broker]
+    if migration := describe_migration(brokers):
+        roll.report.warn(migration, code=CHANGES, is_urgent=True)
+    lower_min_isr = describe_lower_min_isr(brokers, connection_options(roll)) if brokers else ""
+    if lower_min_isr:  # not urgent: it lasts, so a cron job would send an email for every run
+        roll.report.warn(lower_min_isr, code=CHANGES)
     compared = [record.broker for record in records if record.were_settings_compared]
     compared = [node for node in compared if roll.planned_settings[node.id].is_path_certain]
-    if compared and not any(change.is_setting for group in groups for change in group.changes):
+    has_edits = any(change.is_setting for group in groups for change in group.changes)
+    if compared and not has_edits and not lower_min_isr:
         text = (
             f"no setting of {name_ids(compared)} differs from the properties file; passwords, "
             "plugin settings (such as super.users), JVM options and the defaults of a new Kafka "
@@ -111,6 +123,12 @@ def report_changes(roll: Roll) -> None:
         )
         roll.report.say(text, code=CHANGES, brief=Brief("Settings", text))
     _report_not_compared(roll)
+
+
+def _settings_of(roll: Roll, node: Broker) -> BrokerSettings:
+    running = roll.running_settings[node.id]
+    readable = running if isinstance(running, RunningSettings) else None
+    return readable, roll.planned_settings.get(node.id)
 
 
 def _report_not_compared(roll: Roll) -> None:

@@ -1,6 +1,7 @@
 """Compare the settings of a running broker with those of its next start. Pure functions.
 
-Only edits are news: a difference between the two. `hazards.py` says which of them do harm.
+Only edits are news: a difference between the two. `hazards.py` says which of them do harm, and
+`controller_settings.py` which of them depend on the controllers or on ACLs.
 """
 
 import re
@@ -13,6 +14,7 @@ from functools import lru_cache
 
 from kafka_rolling_restart.model.changes import Change, DynamicSetting, RunningSettings, Status
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
+from kafka_rolling_restart.rules.controller_settings import with_cluster_effect
 from kafka_rolling_restart.rules.hazards import describe_harm
 from kafka_rolling_restart.rules.settings import (
     LISTENER_PREFIX,
@@ -48,7 +50,7 @@ def compare(
         else:
             change = _describe_dropped(name, running, upcoming) if is_upgrade else None
         if change:
-            changes.append(change)
+            changes.append(with_cluster_effect(change, running, upcoming))
     return changes
 
 
@@ -103,7 +105,7 @@ def _with_effect(change: Change, running: RunningSettings, upcoming: NextSetting
     elif change.new != NOT_SET:
         change = replace(change, note="the default: the line is gone")
     if harm := describe_harm(change.name, running, upcoming):
-        change = replace(change, note="; ".join(filter(None, (change.note, harm))), is_risky=True)
+        change = replace(change.with_note(harm), is_risky=True)
     return change
 
 

@@ -1,5 +1,6 @@
 """The broker settings that Kafka 3.0 or 4.0 has removed, and that operators delete on purpose."""
 
+MIGRATION = "zookeeper.metadata.migration.enable"  # set only during a migration to KRaft
 PREFIXES = ("zookeeper.", "password.encoder.")
 NAMES = (
     "advertised.host.name",

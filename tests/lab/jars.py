@@ -94,6 +94,12 @@ def fetch_jars(version: str = "3.9") -> Jars:
     return Jars(_fetch(*POMS[version]))
 
 
+def fetch_tools() -> Jars:
+    """Return the jars of the newest Kafka's command-line tools."""
+    _, version_option = POMS[NEWEST]
+    return Jars(_fetch(HERE / "pom-tools.xml", version_option))
+
+
 def _fetch(pom: Path, *options: str) -> Path:
     """Return the directory with a pom's dependencies. ``options`` are passed to Maven."""
     key = hashlib.sha256(pom.read_bytes() + " ".join(options).encode()).hexdigest()[:16]

@@ -28,7 +28,7 @@ from .host_scripts.process import wait_until
 from .jars import NEWEST, POMS, fetch_jars
 from .kraft_storage import format_storage
 from .observer import Reading, read_node
-from .settings import SCRAM, SECURE_PORT, kraft_settings, rack_of, secure_settings
+from .settings import SCRAM, SECURE_PORT, Settings, kraft_settings, rack_of, secure_settings
 from .subnet import FIRST_CONTROLLER, Subnet
 
 FENCED = ("kafka.controller:type=KafkaController,name=FencedBrokerCount", "Value")
@@ -176,12 +176,16 @@ class KraftLab(BaseLab):
                 roles.append("broker")
             if node in self.voters:
                 roles.append("controller")
-            settings = kraft_settings(node, roles, self.voters, self._replication_factor)
-            settings.update(secure_settings(self.authority, node, roles))
-            settings.update(rack_of(node, self._racks))
+            settings = self._settings_of(node, roles)
             node.install(jars, settings, heap="192m" if node in self.hosts else "128m")
         format_storage(jars, self.directory / "format", self.nodes)
         self._boot_nodes(self._are_ready, self.voters)
+
+    def _settings_of(self, node: Host, roles: Sequence[str]) -> Settings:
+        settings = kraft_settings(node, roles, self.voters, self._replication_factor)
+        settings.update(secure_settings(self.authority, node, roles))
+        settings.update(rack_of(node, self._racks))
+        return settings
 
     def _are_ready(self) -> bool:
         return self.quorum_leader() is not None and all(

@@ -27,7 +27,7 @@ kafka-topics.sh: --bootstrap-server --describe --create --partitions --replicati
 kafka-utils: --check-int
 kafka-leader-election.sh: --election-type --all-topic-partitions
 kafka-reassign-partitions.sh: --reassignment-json-file --execute
-kafka-configs.sh: --alter --entity-type --entity-name --add-config
+kafka-configs.sh: --alter --entity-type --entity-name --entity-default --add-config
 kafka-metadata-quorum.sh: --replication --controller-id --controller-directory-id --status
   --bootstrap-controller
 kafka-cluster.sh: --include-fenced-brokers --id
