@@ -21,7 +21,8 @@ EXIT_CODES: dict[int, str] = {
     ExitStatus.REFUSED: "A check before the first stop failed, or you declined. No broker was "
     "touched. For --health, the cluster is unhealthy or a stop is not safe.",
     ExitStatus.ENDED_EARLY: "The run stopped early, and every broker that it stopped is back. Fix "
-    "the cause in its last message, then run the command on its last line.",
+    "the cause in its last message, then run the command on its last line. After a crash "
+    "[broker-failed-again], do not resume yet: follow `--explain broker-failed-again` instead.",
     ExitStatus.BROKER_DOWN: "The run stopped early, and a broker is or may be DOWN, or is losing "
     "data. Act now.",
     ExitStatus.LOCKED: "Another run is restarting this cluster, or is writing the same --report "
