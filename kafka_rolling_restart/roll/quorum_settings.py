@@ -37,6 +37,7 @@ def with_quorum_risks(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, R
     judged = {}
     for node_id, host in ready.items():
         node = roll.brokers[node_id]
+        roll.quorum_settings[node_id] = host.settings
         for risk in _find_risks(roll, node, host.settings):
             problem, severity = _describe(roll, node, risk, Moment.PLAN)
             if severity is Severity.REFUSAL:
@@ -47,14 +48,17 @@ def with_quorum_risks(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, R
     return judged
 
 
-def require_safe_quorum(roll: Roll, node: Broker, planned: NextSettings | None) -> None:
+def require_safe_quorum(roll: Roll, node: Broker) -> None:
     """Raise `EndedEarly` if the restart would endanger the quorum, according to the check on the
-    host that has just run. A mere warning is not repeated if the ``planned`` settings had it."""
-    for risk in _find_risks(roll, node, roll.hosts[node.id].last_configuration.settings):
+    host that has just run. If that check has failed, a fault that was seen earlier stays known."""
+    earlier = roll.quorum_settings.get(node.id)
+    upcoming = roll.hosts[node.id].last_configuration.settings or earlier
+    roll.quorum_settings[node.id] = upcoming
+    for risk in _find_risks(roll, node, upcoming):
         problem, severity = _describe(roll, node, risk, Moment.BEFORE_STOP)
         if severity is Severity.REFUSAL:
             raise EndedEarly(f"{node} was not stopped: {problem.text}", code=BROKEN)
-        if risk.is_fatal or risk not in _find_risks(roll, node, planned):
+        if risk.is_fatal or risk not in _find_risks(roll, node, earlier):
             key = f"{node.id} {problem.text}"
             roll.warn_once(problem.text, roll.label(node), code=BROKEN, key=key, is_urgent=True)
 
@@ -69,12 +73,18 @@ def require_safe_quorum_after_tasks(roll: Roll, batch: Sequence[Broker]) -> None
         if not node.is_controller or not _was_checked_after_tasks(roll, node):
             continue
         started_with = _as_edited(roll.hosts[node.id].last_configuration.settings)
-        planned = _as_edited(roll.planned_settings.get(node.id))
+        earlier_risks = _find_risks(roll, node, _as_edited(roll.quorum_settings.get(node.id)))
+        if started_with is None and any(risk.is_fatal for risk in earlier_risks):
+            text = (
+                "its properties file could not be checked after its restart, so it may still take "
+                "down the quorum. The run continues, so interrupt it unless the file was repaired"
+            )
+            roll.report.warn(text, roll.label(node), code="configuration-unchecked", is_urgent=True)
         for risk in _find_risks(roll, node, started_with):
             if risk.is_fatal:
                 roll.update_record(node, complete=False, problem=risk.harm)
                 messages.append(f"{node} was restarted with a faulty file: {risk}")
-            elif risk not in _find_risks(roll, node, planned):
+            elif risk not in earlier_risks:
                 text = (
                     f"was restarted with a changed file: {risk}. The run continues, so interrupt "
                     "it if in doubt, and correct any task or command that writes the file"

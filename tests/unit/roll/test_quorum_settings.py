@@ -179,3 +179,24 @@ def test_risk_that_is_not_refused_warns_if_the_command_has_caused_it(before, cou
 
     assert world.run_cli(*CONTROLLERS, "--broker-ids=5", "--while-stopped=deploy").exit_code == 0
     assert world.output.count(f"[{BROKEN}]") == count
+
+
+def test_fault_stays_refused_if_a_later_check_cannot_read_the_file():
+    world = QuorumWorld()
+    world.after_plan = lambda: world.deploy("voters")
+    world.is_quiet = False
+    world.file_of = lambda _server: None if "was not stopped" in world.output else world.file
+
+    world.run_cli(*CONTROLLERS, "--unhealthy-time-limit=60")
+
+    assert (world.ending.code, world.stopped_ids) == (BROKEN, [])
+
+
+@pytest.mark.parametrize(("fault", "count"), [("voters", 1), ("", 0)])
+def test_repair_that_cannot_be_verified_is_an_urgent_warning(fault, count):
+    world = QuorumWorld(post_stop=UPGRADE)
+    world.deploy(fault)
+    world.on_task_finished = lambda *_: setattr(world, "file", None)
+
+    assert world.run_cli(*CONTROLLERS, "--broker-ids=5", "--while-stopped=deploy").exit_code == 0
+    assert world.output.count("could not be checked after its restart") == count
