@@ -21,16 +21,16 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import State, Step
 from kafka_rolling_restart.model.traffic import ClientTraffic
 from kafka_rolling_restart.model.verdict import Health, Reason
-from kafka_rolling_restart.roll.clients import (
-    STALLED,
-    TRAFFIC,
+from kafka_rolling_restart.roll.clients import STALLED, TRAFFIC
+from kafka_rolling_restart.roll.marker import Lockout, RecoveryMarker, load
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.stall_messages import (
     advice,
     describe_stall,
     describe_traffic,
     ignore_option,
+    settled_state,
 )
-from kafka_rolling_restart.roll.marker import Lockout, RecoveryMarker, load
-from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.wait import elect_leaders
 from kafka_rolling_restart.rules.traffic_sample import is_watched
 
@@ -261,7 +261,8 @@ def _not_resumed(
             "it is fixed and running, resume with --elect-preferred-leaders"
         )
         return _cannot_tell(roll, lockouts, result)
-    steps = advice(roll, [lockout.stall for lockout in leading])
+    # The last health check was before this wait, when the broker may have led nothing.
+    steps = advice(roll, [lockout.stall for lockout in leading], roll.watch.read_state())
     text = (
         f"{_describe(leading[0])}. That traffic has not resumed within {roll.rule.limit:g} s "
         f"(--unhealthy-time-limit). {steps}"
@@ -300,4 +301,5 @@ def with_advice(roll: Roll, outcome: Outcome) -> Outcome:
         "CLIENTS MAY STILL BE LOCKED OUT, so deal with that before you resume: "
         f"{describe_traffic(stalls)} had stopped"
     )
-    return replace(outcome, message=f"{outcome.message}. {warning}. {advice(roll, stalls)}")
+    steps = advice(roll, stalls, settled_state(roll, stalls))
+    return replace(outcome, message=f"{outcome.message}. {warning}. {steps}")

@@ -9,8 +9,9 @@ from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal import plan
-from kafka_rolling_restart.roll.clients import advice, begin_trial, report_plan
+from kafka_rolling_restart.roll.clients import begin_trial, report_plan
 from kafka_rolling_restart.roll.preflight import check_leader_election
+from kafka_rolling_restart.roll.stall_messages import advice
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import Schedule
 from tests.support.effort import effort
@@ -158,7 +159,7 @@ def test_advice_names_the_directory_only_for_the_broker_that_had_the_finding():
     for broker_id, is_named in ((1, True), (2, False)):
         stall = Stall(broker_id, since=0.0, topics=("orders",), groups=(), holds=True)
         roll.clients.restore_hold(stall)
-        assert (FIRST_CAUSE in advice(roll, [stall])) is is_named
+        assert (FIRST_CAUSE in advice(roll, [stall], state=None)) is is_named
 
 
 def test_resume_command_keeps_the_watch_after_a_trial_was_chosen_at_the_prompt():
