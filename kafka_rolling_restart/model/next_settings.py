@@ -10,6 +10,8 @@ class SuperUsers(Enum):
 
     WITHOUT_ANONYMOUS = "without_anonymous"  # and the controller listener authenticates nobody
     EMPTY = "empty"
+    COMMA = "comma"  # in place of a semicolon, where it may have spoiled the nodes' principal
+    COMMA_WITH_ALLOW_EVERYONE = "comma_with_allow_everyone"
     UNVERIFIED = "unverified"  # the nodes' principals, or a config provider's value, are unknown
 
 
@@ -44,6 +46,8 @@ class NextSettings:
     """False if the next start may read another file, as after a tarball upgrade."""
     super_users: SuperUsers | None = None
     """None unless the node is a controller whose authorizer may deny the nodes."""
+    may_allow_everyone: bool = False
+    """Whether allow.everyone.if.no.acl.found is true, or is set to a value that is not known."""
 
     @property
     def names(self) -> set[str]:

@@ -37,6 +37,10 @@ class TlsListener:
     """The name that its certificate must cover; empty if that is unknown or not verified."""
     is_internal: bool = False
     """Whether the nodes use it to connect to each other."""
+    is_for_quorum: bool = False
+    """Whether the other nodes connect to this voter through it."""
+    is_host_verified: bool = False
+    """Whether they are sure to compare ``advertised_host`` with its certificate."""
     requires_client_certificate: bool = False
     rejection: str = ""
     """Kafka's reason for not starting with this listener."""

@@ -10,13 +10,14 @@ from kafka_rolling_restart.hosts.base import Readiness
 from kafka_rolling_restart.hosts.start_check.response import OUTCOMES
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
-from kafka_rolling_restart.model.next_settings import NextSettings
+from kafka_rolling_restart.model.next_settings import NextSettings, SuperUsers
 from kafka_rolling_restart.model.severity import SKIP_CHECK, Fault, Moment, Severity
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_running_settings
 from kafka_rolling_restart.rules.quorum_settings import (
     QuorumRisk,
+    find_comma,
     find_denied_nodes,
     find_missing_voters,
 )
@@ -34,6 +35,7 @@ CORRECT_SOURCE = (
 
 def with_quorum_risks(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readiness]:
     """Return what the preflight found on each host, with the risks to the quorum added."""
+    roll.proven_super_users = _find_proven_super_users(roll, ready)
     judged = {}
     for node_id, host in ready.items():
         node = roll.brokers[node_id]
@@ -46,6 +48,19 @@ def with_quorum_risks(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, R
                 host = replace(host, warnings=(*host.warnings, problem))
         judged[node_id] = host
     return judged
+
+
+def _find_proven_super_users(roll: Roll, ready: Mapping[int, Readiness]) -> SuperUsers | None:
+    """Return a fault with which every planned controller is already running, so that a task may
+    write it again. One controller is no proof: an earlier run may have stopped after it."""
+    faults = {
+        None if host.settings.is_edited else host.settings.super_users
+        for node_id, host in ready.items()
+        if roll.brokers[node_id].is_controller and host.settings
+    }
+    if len(faults) != 1 or SuperUsers.UNVERIFIED in faults:  # such a list may change unnoticed
+        return None
+    return faults.pop()
 
 
 def require_safe_quorum(roll: Roll, node: Broker) -> None:
@@ -113,8 +128,10 @@ def _find_risks(roll: Roll, node: Broker, upcoming: NextSettings | None) -> list
         running = roll.running_settings.get(node.id)
         readable = running if isinstance(running, RunningSettings) else None
         risks.append(find_missing_voters(node, readable, upcoming))
-    if upcoming.super_users and upcoming.is_edited:
-        risks.append(find_denied_nodes(upcoming.super_users, _may_have_acls(roll)))
+    super_users = upcoming.super_users
+    if super_users and upcoming.is_edited and super_users is not roll.proven_super_users:
+        comma = find_comma(super_users)
+        risks.append(comma or find_denied_nodes(super_users, _may_have_acls(roll)))
     return [risk for risk in risks if risk]
 
 

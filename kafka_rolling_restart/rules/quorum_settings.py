@@ -46,6 +46,21 @@ def find_missing_voters(
     return None
 
 
+def find_comma(super_users: SuperUsers) -> QuorumRisk | None:
+    """Judge the separators in a controller's edited file. ACLs are no excuse, because a cluster
+    that lists its nodes as super users has no reason to have one for them."""
+    if super_users not in (SuperUsers.COMMA, SuperUsers.COMMA_WITH_ALLOW_EVERYONE):
+        return None
+    is_fatal = super_users is SuperUsers.COMMA
+    when = "" if is_fatal else " as soon as the cluster resource has any ACL"
+    harm = (
+        "its super.users has a comma before 'User:', which makes one unusable principal of two. If "
+        f"one of them is the nodes' own, its authorizer denies them{when}. {DENIAL}"
+    )
+    fix = "Replace that comma with a semicolon on every controller and broker"
+    return QuorumRisk(harm, fix, is_fatal)
+
+
 def find_denied_nodes(super_users: SuperUsers, may_have_acls: bool) -> QuorumRisk | None:
     """Judge the authorizer in a controller's edited file. If the cluster ``may_have_acls``, one of
     them may allow the nodes, so nothing is refused."""

@@ -933,6 +933,7 @@ AUTHORIZER = "authorizer.class.name=org.apache.kafka.metadata.authorizer.Standar
 ADMIN = f"super.users=User:{SECRET}"  # `FakeNode.check` asserts that this name stays on the host
 PROTOCOL = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:"
 CONTROLLER_TLS = f"{PROTOCOL}SSL\n{KEY_STORE}"
+CONTROLLER_SASL = f"{PROTOCOL}SASL_PLAINTEXT"
 OWN_CLIENT_AUTH = "listener.name.controller.ssl.client.auth"
 ALLOW_EVERYONE = "allow.everyone.if.no.acl.found"
 VAULT = "config.providers=v\nconfig.providers.v.class=com.example.VaultProvider"
@@ -945,7 +946,12 @@ listeners=PLAINTEXT://127.0.0.1:19092,CONTROLLER://{address}"""
     [
         pytest.param([ADMIN], SuperUsers.WITHOUT_ANONYMOUS, marks=pytest.mark.plain_roll),
         ([COMBINED, f"{ALLOW_EVERYONE}=false"], SuperUsers.WITHOUT_ANONYMOUS),
-        ([f"{ADMIN},User:ANONYMOUS"], SuperUsers.WITHOUT_ANONYMOUS),
+        ([f"{ADMIN},User:ANONYMOUS"], SuperUsers.COMMA),
+        ([f"{ADMIN},User:alice;User:ANONYMOUS"], None),
+        ([f"{ADMIN}, user:alice", CONTROLLER_SASL], SuperUsers.COMMA),
+        ([f"{ADMIN},User:alice;User:ANONYMOUS", CONTROLLER_SASL], SuperUsers.COMMA),
+        ([f"{ADMIN};User:CN=kafka,OU=User:ops", CONTROLLER_SASL], SuperUsers.UNVERIFIED),
+        ([f"{ADMIN},User:alice", f"{ALLOW_EVERYONE}=true"], SuperUsers.COMMA_WITH_ALLOW_EVERYONE),
         ([f"{ADMIN} ; User:ANONYMOUS \r"], None),
         ([f"{ALLOW_EVERYONE} = True "], None),
         (["authorizer.class.name=com.example.Authorizer"], None),
@@ -953,7 +959,7 @@ listeners=PLAINTEXT://127.0.0.1:19092,CONTROLLER://{address}"""
         ([ADMIN, CONTROLLER_TLS], SuperUsers.WITHOUT_ANONYMOUS),
         ([ADMIN, CONTROLLER_TLS, f"{OWN_CLIENT_AUTH}=requested"], SuperUsers.UNVERIFIED),
         ([CONTROLLER_TLS, "ssl.client.auth=required"], SuperUsers.EMPTY),
-        ([ADMIN, f"{PROTOCOL}SASL_PLAINTEXT"], SuperUsers.UNVERIFIED),
+        ([ADMIN, CONTROLLER_SASL], SuperUsers.UNVERIFIED),
         ([ADMIN, "principal.builder.class=com.example.Builder"], SuperUsers.UNVERIFIED),
         ([VAULT, "super.users=${v:kafka:users}"], SuperUsers.UNVERIFIED),
         ([VAULT, ALLOW_EVERYONE + "=${v:kafka:allow}"], SuperUsers.UNVERIFIED),
@@ -978,3 +984,30 @@ def test_controller_listener_without_a_protocol_map_is_anonymous(node, version):
 
     assert node.check(CONTROLLER, AUTHORIZER, ADMIN, base_settings=without_map) == "ok"
     assert node.start_check.result.settings.super_users is SuperUsers.WITHOUT_ANONYMOUS
+
+
+@pytest.mark.parametrize(
+    ("lines", "may_allow_everyone"),
+    [
+        ([], False),
+        ([f"{ALLOW_EVERYONE}=false"], False),
+        ([f"{ALLOW_EVERYONE}=True "], True),
+        ([VAULT, ALLOW_EVERYONE + "=${v:kafka:allow}"], True),
+    ],
+)
+def test_broker_reports_whether_everyone_may_be_allowed(node, lines, may_allow_everyone):
+    node.check(AUTHORIZER, *lines)
+
+    assert node.start_check.result.settings.may_allow_everyone is may_allow_everyone
+
+
+def test_voter_whose_file_names_an_older_store_without_its_address_is_refused(node):
+    node.authority.issue("renewed", "localhost")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(node.directory / "broker.pem")
+    node.start()
+    node.serve(context)
+
+    verdict = node.check(CONTROLLER, f"{PROTOCOL}SSL", f"{PEM_KEY_STORE}/renewed.pem")
+
+    assert re.match("refused: .*LOSE THE QUORUM", verdict)

@@ -180,8 +180,9 @@ class StartCheck:
     def _with_served(self, tls: NodeTls, jvm: Jvm | None, program: str) -> NodeTls:
         """Add the certificates that the running listeners present, where they matter."""
         addresses: list[object] = []
+        is_edited = self.result.settings is not None and self.result.settings.is_edited
         for listener in tls.listeners:
-            if listener.address and needs_served(listener, tls.now):
+            if listener.address and needs_served(listener, tls.now, is_edited):
                 addresses += [listener.name, *listener.address]
         if not addresses or jvm is None:
             return tls

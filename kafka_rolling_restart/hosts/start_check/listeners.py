@@ -17,7 +17,9 @@ from kafka_rolling_restart.model.tls import Chain, Store, TlsListener
 
 Pairs = Sequence[tuple[str, str]]
 
+VOTERS = "controller.quorum.voters"
 VOTER = re.compile(r"(\d+)@\[?(.*?)\]?:\d+\Z")
+HOST_VERIFICATION = "ssl.endpoint.identification.algorithm"
 FAILS_TODAY = "The listener already fails every handshake, so the restart changes nothing"
 
 
@@ -51,11 +53,14 @@ def parse_listeners(pairs: Pairs, settings: NextSettings, started_ms: int) -> li
     return listeners
 
 
-def needs_served(listener: TlsListener, now: float) -> bool:
+def needs_served(listener: TlsListener, now: float, is_edited: bool = False) -> bool:
     """Return whether it matters what a listener presents today: after a store has changed, and if
-    the next start would fail its handshakes, or present a certificate that is not valid."""
+    the next start would fail its handshakes, or present a certificate that is not valid.
+    ``is_edited``: the properties file has changed, and may have another key store."""
     if listener.address is None or listener.served or listener.excuse:
         return False
+    if listener.is_for_quorum and is_edited:
+        return True
     stores = [store for store in (listener.key_store, listener.trust_store) if store is not None]
     if listener.handshake_failure or any(store.is_newer for store in stores):
         return True
@@ -106,11 +111,13 @@ def _store(
     return Store(f"the {role} store {location}".strip(), location, is_newer=is_newer)
 
 
-def _value_for(settings: NextSettings, listener: str, name: str) -> str | None:
+def _name_for(settings: NextSettings, listener: str, name: str) -> str:
     own_name = f"listener.name.{listener.lower()}.{name}"
-    if own_name in settings.values or own_name in settings.hidden:
-        name = own_name
-    return settings.values.get(name)
+    return own_name if settings.has(own_name) else name
+
+
+def _value_for(settings: NextSettings, listener: str, name: str) -> str | None:
+    return settings.values.get(_name_for(settings, listener, name))
 
 
 def _listed(settings: NextSettings, name: str) -> list[str]:
@@ -134,6 +141,13 @@ def _with_addresses(listener: TlsListener, settings: NextSettings) -> TlsListene
     if endpoint is None:
         return listener
     host, port = endpoint
+    controller_listeners = [name.upper() for name in _listed(settings, "controller.listener.names")]
+    if listener.name in controller_listeners[:1]:
+        # The other nodes are assumed to have the same settings as this one.
+        algorithm = _name_for(settings, listener.name, HOST_VERIFICATION)
+        is_known = algorithm not in settings.hidden and VOTERS not in settings.hidden
+        is_verified = is_known and settings.values.get(algorithm) != ""
+        listener = replace(listener, is_for_quorum=True, is_host_verified=is_verified)
     return replace(
         listener,
         address=("127.0.0.1" if host in ANY_ADDRESS else host, port),
@@ -143,12 +157,11 @@ def _with_addresses(listener: TlsListener, settings: NextSettings) -> TlsListene
 
 def _advertised_host(listener: TlsListener, settings: NextSettings, bound_host: str) -> str:
     """Return the name by which others connect to a listener, if it is known and verified."""
-    algorithm = _value_for(settings, listener.name, "ssl.endpoint.identification.algorithm")
+    algorithm = _value_for(settings, listener.name, HOST_VERIFICATION)
     if (listener.is_internal and algorithm == "") or "advertised.listeners" in settings.hidden:
         return ""
-    controller_listeners = [name.upper() for name in _listed(settings, "controller.listener.names")]
-    if listener.name in controller_listeners[:1]:
-        for voter in map(VOTER.match, _listed(settings, "controller.quorum.voters")):
+    if listener.is_for_quorum:
+        for voter in map(VOTER.match, _listed(settings, VOTERS)):
             if voter and voter[1] == settings.values.get("node.id"):
                 return voter[2]
     host, _ = _endpoints(settings, "advertised.listeners").get(listener.name, (bound_host, 0))

@@ -18,7 +18,8 @@ VOTERS = {"controller.quorum.voters": "4@n4:9093,5@n5:9093,6@n6:9093"}
 AUTHORIZER = {"authorizer.class.name": "StandardAuthorizer"}
 CONTROLLERS = ("--roles=controllers", "--check-count=2")
 BROKEN = "configuration-broken"
-FAULTS = ["voters", "authorizer"]
+FAULTS = ["voters", "authorizer", "comma"]
+SUPER_USERS = {"authorizer": "without_anonymous", "comma": "comma"}
 
 
 class QuorumWorld(CliWorld):
@@ -55,7 +56,7 @@ class QuorumWorld(CliWorld):
 
     def deploy(self, fault):
         self.file = {} if fault == "voters" else VOTERS
-        self.super_users = "without_anonymous" if fault == "authorizer" else ""
+        self.super_users = SUPER_USERS.get(fault, "")
 
     def verdict(self, *options):
         self.arguments = options
@@ -96,6 +97,26 @@ def test_broker_that_already_runs_without_the_voters_gets_no_warning():
     assert world.verdict() == "ok"
 
 
+def test_voters_are_not_required_while_the_quorum_is_unknown():
+    world = QuorumWorld()
+    world.file = {}
+    world.registry.quorum = lambda *_: None
+
+    assert world.verdict() == "ok"
+
+
+@pytest.mark.parametrize(("is_edited", "verdict"), [(True, "warned"), (False, "ok")])
+def test_broker_with_unreadable_settings_may_have_lost_the_voters_only_by_an_edit(
+    is_edited, verdict
+):
+    world = QuorumWorld()
+    world.file = {}
+    world.is_edited = is_edited
+    world.registry.running_settings = raising(RegistryDenied("no DescribeConfigs ACL"))
+
+    assert world.verdict() == verdict
+
+
 @pytest.mark.parametrize(
     ("super_users", "brokers", "verdict"),
     [
@@ -106,9 +127,11 @@ def test_broker_that_already_runs_without_the_voters_gets_no_warning():
         ("unverified", "no authorizer", "warned"),
         ("unverified", "one authorizer", "ok"),
         ("unverified", "unknown", "ok"),
+        ("comma", "one authorizer", "refused"),
+        ("comma_with_allow_everyone", "one authorizer", "warned"),
     ],
 )
-def test_authorizer_is_refused_only_if_no_acl_can_allow_the_nodes(super_users, brokers, verdict):
+def test_authorizer_is_refused_only_if_the_harm_is_likely(super_users, brokers, verdict):
     world = QuorumWorld()
     world.super_users = super_users
     if brokers == "one authorizer":
@@ -119,13 +142,46 @@ def test_authorizer_is_refused_only_if_no_acl_can_allow_the_nodes(super_users, b
     assert world.verdict(*CONTROLLERS) == verdict
 
 
-def test_authorizer_of_an_unedited_file_is_not_judged():
-    world = QuorumWorld()
-    world.deploy("authorizer")
+@pytest.mark.parametrize("options", [(), ("--while-stopped=deploy",)])
+@pytest.mark.parametrize("fault", SUPER_USERS)
+def test_authorizer_of_an_unedited_file_is_not_judged(fault, options):
+    world = QuorumWorld(post_stop=UPGRADE if options else None)
+    world.deploy(fault)
     world.is_edited = False
 
-    assert world.run_cli(*CONTROLLERS).exit_code == 0
+    assert world.run_cli(*CONTROLLERS, *options).exit_code == 0
     assert BROKEN not in world.output
+
+
+def test_fault_that_every_controller_runs_with_may_be_written_again_before_the_stop():
+    world = QuorumWorld()
+    world.deploy("comma")
+    world.is_edited = False
+    world.after_plan = lambda: setattr(world, "is_edited", True)
+
+    assert world.run_cli(*CONTROLLERS).exit_code == 0
+
+
+def test_old_comma_stops_the_roll_once_a_task_has_removed_allow_everyone():
+    world = QuorumWorld(post_stop=UPGRADE)
+    world.super_users = "comma_with_allow_everyone"
+    world.is_edited = False
+    world.on_task_finished = lambda *_: world.deploy("comma")
+
+    assert world.run_cli(*CONTROLLERS, "--while-stopped=deploy").exit_code == ExitStatus.ENDED_EARLY
+    assert (world.ending.code, world.stopped_ids) == (BROKEN, [5])
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_run_that_is_repeated_without_the_fix_stops_at_the_same_controller(fault):
+    world = QuorumWorld(post_stop=UPGRADE)
+    world.deploy(fault)
+
+    for _ in range(2):
+        result = world.run_cli(*CONTROLLERS, "--broker-ids=5,6,4", "--while-stopped=deploy")
+        assert result.exit_code == ExitStatus.ENDED_EARLY
+
+    assert world.stopped_ids == [5, 5]
 
 
 @pytest.mark.parametrize("is_in_plan", [True, False])
@@ -196,6 +252,7 @@ def test_fault_stays_refused_if_a_later_check_cannot_read_the_file():
 def test_repair_that_cannot_be_verified_is_an_urgent_warning(fault, count):
     world = QuorumWorld(post_stop=UPGRADE)
     world.deploy(fault)
+    world.super_users = "unverified"  # a risk that needs no repair
     world.on_task_finished = lambda *_: setattr(world, "file", None)
 
     assert world.run_cli(*CONTROLLERS, "--broker-ids=5", "--while-stopped=deploy").exit_code == 0

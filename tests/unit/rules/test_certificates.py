@@ -226,6 +226,51 @@ def test_certificate_that_does_not_cover_the_advertised_host_is_a_warning(
     assert verdict_codes(tls) == Codes(warnings=[] if is_covered else [AT_RISK])
 
 
+def voter(chain: Chain, is_newer: bool = True, **fields: Any) -> NodeTls:
+    fields = {"is_for_quorum": True, "is_host_verified": True} | fields
+    store = Store("the key store", "/keys", chain, is_newer=is_newer)
+    return NodeTls((TlsListener("C", store, advertised_host="127.0.0.1", **fields),), time.time())
+
+
+@pytest.mark.parametrize(
+    ("served_name", "fields", "verdict"),
+    [
+        ("127.0.0.1", {}, "refused"),
+        ("127.0.0.1", {"is_newer": False}, "refused"),  # the file names another store
+        ("127.0.0.1", {"is_host_verified": False}, "urgent"),
+        ("127.0.0.1", {"is_for_quorum": False}, "routine"),
+        ("localhost", {}, "routine"),
+        (None, {}, "urgent"),
+        (None, {"is_newer": False}, "routine"),
+    ],
+)
+def test_voter_is_refused_only_if_its_new_certificate_loses_a_verified_address(
+    ca, served_name, fields, verdict
+):
+    served = issue_chain(ca, addresses=(served_name,)) if served_name else ()
+
+    result = judge_node(voter(issue_chain(ca, addresses=("localhost",)), served=served, **fields))
+
+    (finding,) = (*result.problems, *result.warnings)
+    assert finding.code == (INVALID if verdict == "refused" else AT_RISK)
+    assert bool(result.problems) is (verdict == "refused")
+    assert finding.is_urgent is ("QUORUM" in finding.text) is (verdict != "routine")
+
+
+def test_voter_that_a_task_leaves_without_its_address_is_invalid(ca):
+    sound = issue_chain(ca, addresses=("127.0.0.1",))
+    faulty = issue_chain(ca, addresses=("localhost",))
+
+    assert find_newly_invalid(voter(sound), voter(faulty))
+    assert find_newly_invalid(voter(faulty, served=sound), voter(faulty))
+    assert not find_newly_invalid(voter(faulty, served=sound), voter(sound))
+    assert not find_newly_invalid(voter(faulty), voter(faulty))
+    assert not find_newly_invalid(voter(sound), voter(faulty, served=sound))
+    assert not find_newly_invalid(voter(sound), voter(faulty, is_host_verified=False))
+    assert not find_newly_invalid(voter(sound), voter(()))
+    assert not find_newly_invalid(NodeTls(), voter(faulty))
+
+
 @pytest.mark.parametrize(
     ("dynamic_settings", "is_checked"),
     [

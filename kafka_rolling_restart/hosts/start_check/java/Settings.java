@@ -24,6 +24,7 @@ final class Settings {
     /** The reason for an unresolved setting if the login cannot act as the node's user. */
     static final String DENIED = "the check lacks privileges";
     static final String JAAS_FILE = "java.security.auth.login.config";
+    static final String ALLOW_EVERYONE = "allow.everyone.if.no.acl.found";
     private static final String PROVIDERS = "org.apache.kafka.common.config.provider.";
     // the syntax of Kafka's ConfigTransformer: ${provider:[path:]key}
     private static final Pattern VARIABLE = Pattern.compile("\\$\\{([^}]*?):(?:([^}]*?):)?([^}]*?)\\}");
@@ -220,6 +221,17 @@ final class Settings {
         }
         response.addSecret(value);
         return value;
+    }
+
+    /** Return false if a config provider may give the next start another value than the check has. */
+    boolean isCertain(String name) {
+        boolean isUnresolved = provided.contains(name) && values.get(name).contains("${");
+        return !isUnresolved && !doubtful.contains(name);
+    }
+
+    /** Return false if an authorizer is sure to deny a request for a resource without ACLs. */
+    boolean mayAllowEveryone() {
+        return Boolean.parseBoolean(values.getOrDefault(ALLOW_EVERYONE, "").trim()) || !isCertain(ALLOW_EVERYONE);
     }
 
     /** Return where the file of a setting is, or null after marking the setting as unresolved. */

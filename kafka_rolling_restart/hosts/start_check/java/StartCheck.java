@@ -78,7 +78,7 @@ public final class StartCheck {
 
     private void run(InputStream file) {
         boolean isBuilt = step("broken", "", "", () -> read(file))
-                && step("broken", "", ".*", settings::resolve)
+                && step("broken", "", ".*", this::resolve)
                 && step("broken", "", "(?!.*(ssl|sasl)[.]).*", this::build);
         if (isBuilt) {
             step("broken", "", "", this::checkLogDirectories);
@@ -140,6 +140,13 @@ public final class StartCheck {
             throw malformed;
         }
         settings.describe();
+    }
+
+    private void resolve() throws Exception {
+        settings.resolve();
+        if (settings.mayAllowEveryone()) { // it belongs to a plugin, so its value was not printed
+            response.say("may_allow_everyone");
+        }
     }
 
     private void build() throws Exception {

@@ -1,5 +1,6 @@
 import java.util.Arrays;
 import java.util.Locale;
+import java.util.regex.Pattern;
 
 /**
  * Finds out whether the authorizer of a controller would accept the cluster's own nodes without an
@@ -9,8 +10,9 @@ final class SuperUsers {
     private static final String AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     private static final String DEFAULT_BUILDER =
             "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
-    private static final String ALLOW_EVERYONE = "allow.everyone.if.no.acl.found";
     private static final String SUPER_USERS = "super.users";
+    // The other commas belong to the subject of a certificate, as in User:CN=kafka,OU=ops.
+    private static final Pattern COMMA_AS_SEPARATOR = Pattern.compile("(?i),\\s*User:");
 
     private final Settings settings;
     private final String prefix;
@@ -25,19 +27,29 @@ final class SuperUsers {
 
     /** Print a value of `SuperUsers` in model/next_settings.py, unless the nodes are accepted. */
     void report(Response response) {
-        if (!value("authorizer.class.name").equals(AUTHORIZER) || Boolean.parseBoolean(value(ALLOW_EVERYONE))) {
-            return;
+        String conclusion = value("authorizer.class.name").equals(AUTHORIZER) ? conclude() : "";
+        if (!conclusion.isEmpty()) {
+            response.say("super_users", conclusion);
         }
+    }
+
+    private String conclude() {
         String[] users = value(SUPER_USERS).split("\\s*;\\s*");
-        if (!isCertain(ALLOW_EVERYONE) || !isCertain(SUPER_USERS)) {
-            response.say("super_users", "unverified");
-        } else if (areNodesAnonymous()) {
-            if (!Arrays.asList(users).contains("User:ANONYMOUS")) {
-                response.say("super_users", "without_anonymous");
-            }
-        } else {
-            response.say("super_users", String.join("", users).isEmpty() ? "empty" : "unverified");
+        boolean areNodesListed = areNodesAnonymous() && Arrays.asList(users).contains("User:ANONYMOUS");
+        boolean hasComma = COMMA_AS_SEPARATOR.matcher(value(SUPER_USERS)).find();
+        if (hasComma && !areNodesListed && settings.isCertain(SUPER_USERS)) {
+            return settings.mayAllowEveryone() ? "comma_with_allow_everyone" : "comma";
         }
+        if (Boolean.parseBoolean(value(Settings.ALLOW_EVERYONE))) {
+            return "";
+        }
+        if (!settings.isCertain(Settings.ALLOW_EVERYONE) || !settings.isCertain(SUPER_USERS)) {
+            return "unverified";
+        }
+        if (areNodesAnonymous()) {
+            return areNodesListed ? "" : "without_anonymous";
+        }
+        return String.join("", users).isEmpty() ? "empty" : "unverified";
     }
 
     private boolean areNodesAnonymous() {
@@ -49,12 +61,6 @@ final class SuperUsers {
         boolean asksForCertificate = !ofListener("ssl.client.auth").matches("(?i)(none)?")
                 || !ofListener("ssl.engine.factory.class").isEmpty();
         return protocol.equals("PLAINTEXT") || (protocol.equals("SSL") && !asksForCertificate);
-    }
-
-    /** Return false if a config provider may give the next start another value than the check has. */
-    private boolean isCertain(String name) {
-        boolean isUnresolved = settings.provided.contains(name) && value(name).contains("${");
-        return !isUnresolved && !settings.doubtful.contains(name);
     }
 
     private String ofListener(String name) {

@@ -2,10 +2,13 @@
 
 from dataclasses import replace
 
+import pytest
+
 from kafka_rolling_restart.hosts.start_check.listeners import needs_served, parse_listeners
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.tls import TlsListener
 
+ALGORITHM = "ssl.endpoint.identification.algorithm"
 KRAFT_PROPERTIES = {
     "node.id": "1",
     "controller.listener.names": "CONTROLLER",
@@ -47,6 +50,34 @@ def test_controller_is_verified_by_its_name_in_the_quorum():
     without_verification = properties | {"ssl.endpoint.identification.algorithm": ""}
     (listener,) = parse_tls_listeners(["CONTROLLER server"], without_verification)
     assert listener.advertised_host == ""
+
+
+@pytest.mark.parametrize(
+    ("properties", "hidden", "is_verified"),
+    [
+        ({}, [], True),
+        ({ALGORITHM: ""}, [], False),
+        ({ALGORITHM: "", f"listener.name.controller.{ALGORITHM}": "https"}, [], True),
+        ({}, [ALGORITHM], False),
+        ({}, ["controller.quorum.voters"], False),
+    ],
+)
+def test_voter_is_verified_only_if_its_file_shows_that(properties, hidden, is_verified):
+    properties = properties | {"listeners": "CONTROLLER://:9093,BROKERS://:9092"}
+
+    voter, other = parse_tls_listeners(["CONTROLLER server", "BROKERS server"], properties, hidden)
+
+    assert (voter.is_for_quorum, voter.is_host_verified) == (True, is_verified)
+    assert (other.is_for_quorum, other.is_host_verified) == (False, False)
+
+
+def test_served_certificate_of_a_voter_is_read_after_an_edit_of_its_file():
+    other = TlsListener("A", address=("127.0.0.1", 9093))
+    voter = replace(other, is_for_quorum=True)
+
+    assert needs_served(voter, now=0, is_edited=True)
+    assert not needs_served(voter, now=0, is_edited=False)
+    assert not needs_served(other, now=0, is_edited=True)
 
 
 def test_advertised_name_from_a_provider_is_not_replaced_by_the_bound_address():
