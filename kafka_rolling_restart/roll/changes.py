@@ -10,7 +10,7 @@ from kafka_rolling_restart.hosts.base import Readiness
 from kafka_rolling_restart.model.broker import Broker, counted, name_ids
 from kafka_rolling_restart.model.changes import Change, RunningSettings, Status, Unreadable
 from kafka_rolling_restart.model.verdict import Problem
-from kafka_rolling_restart.output.changes import describe, group_changes, listed
+from kafka_rolling_restart.output.changes import ChangeGroup, describe, group_changes, listed
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.registry.base import tool_options
 from kafka_rolling_restart.roll.loss_messages import LOSES_DATA
@@ -90,39 +90,47 @@ def connection_options(roll: Roll) -> str:
 
 def report_changes(roll: Roll) -> None:
     """Show the changes in the plan, and for which nodes the settings were not compared."""
-    records = roll.progress.records
-    groups = group_changes(records)
-    for group in groups:
-        prefix = "no effect" if group.status is Status.NO_EFFECT else "change"
+    for group in group_changes(roll.progress.records):
         for change in group.changes:
-            subject, text = describe(change)
-            line = f"{prefix} on {group.nodes}: {subject}: {text}"
-            if change.command:
-                line += f". To change that: `{change.command}`"
-            _, shown = describe(change, "→")
-            tone = "bad" if change.is_risky else ""
-            brief = Brief(subject, shown, group.heading, tone, change.command)
-            if change.is_risky:
-                roll.report.warn(line, code=CHANGES, is_urgent=True, brief=brief)
-            else:
-                roll.report.say(line, code=CHANGES, brief=brief)
+            _report_change(roll, group, change)
     brokers = [_settings_of(roll, node) for node in roll.plan if node.is_broker]
     if migration := describe_migration(brokers):
         roll.report.warn(migration, code=CHANGES, is_urgent=True)
     lower_min_isr = describe_lower_min_isr(brokers, connection_options(roll)) if brokers else ""
     if lower_min_isr:  # not urgent: it lasts, so a cron job would send an email for every run
         roll.report.warn(lower_min_isr, code=CHANGES)
+    else:
+        _report_if_unedited(roll)
+    _report_not_compared(roll)
+
+
+def _report_change(roll: Roll, group: ChangeGroup, change: Change) -> None:
+    prefix = "no effect" if group.status is Status.NO_EFFECT else "change"
+    subject, text = describe(change)
+    line = f"{prefix} on {group.nodes}: {subject}: {text}"
+    if change.command:
+        line += f". To change that: `{change.command}`"
+    _, shown = describe(change, "→")
+    tone = "bad" if change.is_risky else ""
+    brief = Brief(subject, shown, group.heading, tone, change.command)
+    if change.is_risky:
+        roll.report.warn(line, code=CHANGES, is_urgent=True, brief=brief)
+    else:
+        roll.report.say(line, code=CHANGES, brief=brief)
+
+
+def _report_if_unedited(roll: Roll) -> None:
+    records = roll.progress.records
     compared = [record.broker for record in records if record.were_settings_compared]
     compared = [node for node in compared if roll.planned_settings[node.id].is_path_certain]
-    has_edits = any(change.is_setting for group in groups for change in group.changes)
-    if compared and not has_edits and not lower_min_isr:
+    has_edits = any(change.is_setting for record in records for change in record.changes)
+    if compared and not has_edits:
         text = (
             f"no setting of {name_ids(compared)} differs from the properties file; passwords, "
             "plugin settings (such as super.users), JVM options and the defaults of a new Kafka "
             "version were not compared"
         )
         roll.report.say(text, code=CHANGES, brief=Brief("Settings", text))
-    _report_not_compared(roll)
 
 
 def _settings_of(roll: Roll, node: Broker) -> BrokerSettings:

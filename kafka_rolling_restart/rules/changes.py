@@ -14,7 +14,7 @@ from functools import lru_cache
 
 from kafka_rolling_restart.model.changes import Change, DynamicSetting, RunningSettings, Status
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
-from kafka_rolling_restart.rules.controller_settings import with_cluster_effect
+from kafka_rolling_restart.rules.controller_settings import ALLOW_EVERYONE, with_cluster_effect
 from kafka_rolling_restart.rules.hazards import describe_harm
 from kafka_rolling_restart.rules.settings import (
     LISTENER_PREFIX,
@@ -66,7 +66,8 @@ def _compare_setting(name: str, running: RunningSettings, upcoming: NextSettings
     known = filter(None, (dynamic.value, running.static.get(name)))
     if not new or any(_is_same(name, new, value, upcoming) for value in known):
         return None
-    return _overridden(Change(name, new=_shown(new, is_set=True)), dynamic)
+    added_default = Change(name, NOT_SET, _shown(new, is_set=True))
+    return _overridden(_compare_values(name, running, upcoming) or added_default, dynamic)
 
 
 def _compare_presence(name: str, running: RunningSettings, upcoming: NextSettings) -> Change | None:
@@ -189,10 +190,13 @@ def as_read_at_start(after: RunningSettings, planned: NextSettings | None) -> Ne
             if value and name not in known.values and not value.strip().lstrip("-").isdecimal()
         )
     definitions = {name: Definition("", default) for name, default in after.defaults.items()}
+    # DescribeConfigs has no value for that line, so only the host's last check can tell.
+    was_false = ALLOW_EVERYONE in known.names and not known.may_allow_everyone
     return NextSettings(
         values={name: value or "" for name, value in after.static.items() if name not in hidden},
         hidden=frozenset(hidden),
         definitions=definitions | dict(known.definitions),
+        may_allow_everyone=ALLOW_EVERYONE in after.static and not was_false,
     )
 
 

@@ -50,8 +50,7 @@ def with_cluster_effect(change: Change, running: RunningSettings, upcoming: Next
     is_new_authorizer = (
         change.name == AUTHORIZER and upcoming.has(AUTHORIZER) and not old(AUTHORIZER)
     )
-    # The value of the line that allows everyone is not known, because it belongs to a plugin.
-    if is_new_authorizer and ALLOW_EVERYONE not in upcoming.names:
+    if is_new_authorizer and not upcoming.may_allow_everyone:
         change = replace(change.with_note("clients without ACLs will be DENIED"), is_risky=True)
     if upcoming.values.get(ROLES, "").strip() != "broker":
         return change
@@ -62,9 +61,9 @@ def with_cluster_effect(change: Change, running: RunningSettings, upcoming: Next
     if change.name not in ONLY_FOR_CONTROLLERS:
         return change
     note = "with KRaft, the value in the controllers' files applies"
-    if upcoming.has(change.name):
-        return Change(change.name, new=change.new, note=note, status=Status.NO_EFFECT)
-    return Change(change.name, note=f"the line is gone, but {note}", status=Status.NO_EFFECT)
+    if not upcoming.has(change.name):
+        note = f"the line is gone, but {note}"
+    return replace(change, note=note, status=Status.NO_EFFECT, is_risky=False)
 
 
 def describe_migration(brokers: Iterable[BrokerSettings]) -> str:

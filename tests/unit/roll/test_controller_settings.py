@@ -5,7 +5,7 @@ import pytest
 from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, Schedule
-from tests.support.worlds.file_world import FileWorld
+from tests.support.worlds.file_world import UPGRADE, FileWorld
 
 MIN_ISR = "min.insync.replicas"
 
@@ -47,3 +47,17 @@ def test_controller_setting_is_not_counted_as_changed_after_the_restart():
     assert world.run().exit_code == 0
     assert "no effect on brokers 1-3: delete.topic.enable=false" in world.output
     assert "changed" not in world.output
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_controller_setting_that_a_task_changes_keeps_its_values(is_removed):
+    name = "broker.session.timeout.ms"
+    running = {"process.roles": "broker", name: "18000"}
+    world = FileWorld(running, running, post_stop=UPGRADE)
+    world.file_after_stop = {"process.roles": "broker"} if is_removed else running | {name: "6000"}
+    new = "(not set)" if is_removed else "6000"
+
+    assert world.run().exit_code == 0
+    assert f"{name} 18000 -> {new} (" in world.output
+    (change,) = world.roll.progress.records[0].changes
+    assert (change.old, change.new) == ("18000", new)

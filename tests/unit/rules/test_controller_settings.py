@@ -4,8 +4,9 @@ import pytest
 
 from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings, Status
 from kafka_rolling_restart.model.next_settings import NextSettings
-from kafka_rolling_restart.rules.changes import compare
+from kafka_rolling_restart.rules.changes import as_read_at_start, compare
 from kafka_rolling_restart.rules.controller_settings import (
+    ALLOW_EVERYONE,
     FOR_BOTH_ROLES,
     ONLY_FOR_CONTROLLERS,
     describe_lower_min_isr,
@@ -51,19 +52,36 @@ def test_setting_for_both_roles_stays_a_change(file):
 
 
 @pytest.mark.parametrize(
-    ("old", "plugin_lines", "is_risky"),
+    ("old", "fields", "is_risky"),
     [
-        (BROKER, (), True),
-        (ZOOKEEPER, (), True),
-        (COMBINED | {"authorizer.class.name": ""}, (), True),
-        (BROKER, ["allow.everyone.if.no.acl.found"], False),
-        (ZOOKEEPER | {"authorizer.class.name": "AclAuthorizer"}, (), False),
+        (BROKER, {}, True),
+        (ZOOKEEPER, {}, True),
+        (COMBINED | {"authorizer.class.name": ""}, {}, True),
+        (BROKER, {"unknown": [ALLOW_EVERYONE], "may_allow_everyone": True}, False),
+        (BROKER, {"unknown": [ALLOW_EVERYONE]}, True),  # it is set to false
+        (ZOOKEEPER | {"authorizer.class.name": "AclAuthorizer"}, {}, False),
     ],
 )
-def test_only_a_new_authorizer_that_denies_by_default_is_harmful(old, plugin_lines, is_risky):
-    change = changes_of(old, old | AUTHORIZER, unknown=plugin_lines)["authorizer.class.name"]
+def test_only_a_new_authorizer_that_denies_by_default_is_harmful(old, fields, is_risky):
+    change = changes_of(old, old | AUTHORIZER, **fields)["authorizer.class.name"]
 
     assert change.is_risky is is_risky
+
+
+@pytest.mark.parametrize(
+    ("planned", "is_risky"),
+    [
+        (NextSettings(unknown={ALLOW_EVERYONE}), True),
+        (NextSettings(unknown={ALLOW_EVERYONE}, may_allow_everyone=True), False),
+        (NextSettings(), False),  # a task has added the line, so its value is not known
+    ],
+)
+def test_new_authorizer_gets_the_same_verdict_after_the_restart(planned, is_risky):
+    after = RunningSettings(AUTHORIZER | {ALLOW_EVERYONE: None})
+
+    changes = compare(RunningSettings({}), as_read_at_start(after, planned))
+
+    assert any(change.is_risky for change in changes) is is_risky
 
 
 @pytest.mark.parametrize(
