@@ -73,3 +73,16 @@ def begin_migration(lab_cache: LabCache) -> Callable[..., Lab]:
         return lab_cache.hold(unique_kind, partial(Lab, mode=mode, controllers=controllers))
 
     return boot
+
+
+@pytest.fixture
+def boot(lab_cache: LabCache) -> Callable[..., BaseLab]:
+    """Return a factory for a new lab of a given class, whose hosts run the real start check."""
+
+    def boot_lab(lab_class: type[BaseLab], **options: object) -> BaseLab:
+        lab = lab_cache.hold(object(), lambda: lab_class(**options))
+        for node in lab.nodes:
+            node.service.reads_configuration = True
+        return lab
+
+    return boot_lab

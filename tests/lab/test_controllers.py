@@ -1,11 +1,11 @@
 """Real clusters whose controllers have minimal files of their own, as in Kafka's guide."""
 
 import re
-import shlex
+import time
 
 import pytest
 
-from tests.support.clusters.lab_rolls import CONTROLLER_COMMANDS, QUICK_CHECKS
+from tests.support.clusters.lab_edits import MANUAL_CONNECTION, edit, run
 from tests.support.readers.manual import recipe_block
 
 from .base import TOPIC
@@ -15,6 +15,7 @@ from .daemon import wait_for
 from .kafka_tools import run_kafka_tool
 from .kraft import KraftLab
 from .lab import Lab, Mode
+from .mixed_traffic import mixed_traffic
 from .settings import SECURE_PORT, kraft_settings
 
 VOTERS = "controller.quorum.voters"
@@ -23,7 +24,8 @@ ELR = "eligible.leader.replicas.version"
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 JAAS = (
     f'{PLAIN} username="kafka" password="pw-kafka" '
-    'user_kafka="pw-kafka" user_admin="pw-admin" user_writer="pw-writer";'
+    'user_kafka="pw-kafka" user_admin="pw-admin" user_writer="pw-writer" '
+    'user_mirror="pw-mirror";'
 )
 CONTROLLER_LINES = re.compile(r"process|node|controller|listener|log.dirs|inter.broker|zookeeper")
 
@@ -77,26 +79,6 @@ class MigrationLab(Lab):
         }
 
 
-@pytest.fixture
-def boot(lab_cache):
-    def boot_lab(lab_class, **options):
-        lab = lab_cache.hold(object(), lambda: lab_class(**options))
-        for node in lab.nodes:
-            node.service.reads_configuration = True
-        return lab
-
-    return boot_lab
-
-
-def edit(nodes, old, new):
-    """Replace a text in each properties file. If ``old`` is empty, append the new text."""
-    for node in nodes:
-        path = node.directory / "server.properties"
-        text = path.read_text()
-        assert old in text
-        path.write_text(text.replace(old, new) if old else text + new)
-
-
 def replace_voters(lab):
     """Make the edit of Kafka's newer samples. Return the new line and the old one."""
     text = (lab.hosts[0].directory / "server.properties").read_text()
@@ -104,17 +86,6 @@ def replace_voters(lab):
     new = re.sub(r"\d+@", "", old).replace("voters", "bootstrap.servers")
     edit(lab.nodes, old, new)
     return new, old
-
-
-def run(lab, options, exit_code=0):
-    arguments = shlex.split(options)
-    has_address = "--bootstrap-server" in arguments or "--zookeeper" in arguments
-    common = QUICK_CHECKS[2:] if has_address else QUICK_CHECKS
-    commands = CONTROLLER_COMMANDS if lab.controllers and "--roles" in arguments else ()
-    result = lab.run(*common, *commands, *arguments, timeout=600)
-    print(result.output)
-    assert result.exit_code == exit_code
-    return result
 
 
 def credentials(lab, user):
@@ -133,9 +104,26 @@ def connect_as(lab, user):
     return f"--bootstrap-server {lab.hosts[0].address}:{SECURE_PORT} {credentials(lab, user)}"
 
 
-def allow_writer(lab):
-    acl = f"--add --allow-principal User:writer --operation Write --topic {TOPIC}"
+def allow(lab, user, permissions, action="--add"):
+    acl = f"{action} --allow-principal User:{user} {permissions}"
     run_kafka_tool(lab, f"kafka-acls.sh {connect_as(lab, 'admin')} {acl}")
+
+
+def allow_writer(lab):
+    allow(lab, "writer", f"--operation Write --topic {TOPIC}")
+
+
+def client(lab, user, application):
+    credentials(lab, user)
+    properties = (lab.home / f"{user}.properties").read_text()
+    connection = f"bootstrap.servers={lab.secure_bootstrap}\n{properties}"
+    return mixed_traffic(lab, connection, [application])
+
+
+def denied_clients(lab):
+    """Leave out the cluster resource: a producer first tries IdempotentWrite, then its topics."""
+    logs = "".join(node.log.read_text() for node in lab.nodes)
+    return set(re.findall(r"User:(writer|mirror) is Denied .* resource = (?:Topic|Group)", logs))
 
 
 def assert_writer_cannot_delete(lab):
@@ -215,9 +203,22 @@ def test_recipe_for_acls_works_with_an_authenticated_controller_listener(boot):
     run(lab, f"{admin} {options}")
     logs = "".join(node.log.read_text() for node in lab.nodes)
     assert set(re.findall(r"CLUSTER_ACTION .* based on rule (\w+)", logs)) == {"SuperUser"}
-    allow_writer(lab)
-    edit(lab.nodes, "allow.everyone.if.no.acl.found=true\n", "")
-    assert "[configuration-broken]" not in run(lab, f"{admin} {options}").output
+    add_temporary = recipe_block("User:*", "controllers.rst").replace(MANUAL_CONNECTION, admin)
+    remove_temporary = add_temporary.replace("--add", "--remove --force")
+    with client(lab, "writer", "orders"), client(lab, "mirror", "billing"):
+        run_kafka_tool(lab, add_temporary)
+        allow(lab, "writer", "--operation Write --topic orders")
+        allow_writer(lab)
+        time.sleep(5)  # the mirror has no ACL yet, and fetches several times a second
+        allow(lab, "mirror", "--operation Read --topic '*' --group '*'")
+        edit(lab.nodes, "allow.everyone.if.no.acl.found=true\n", "")
+        assert "[configuration-broken]" not in run(lab, f"{admin} {options}").output
+        run_kafka_tool(lab, remove_temporary)
+        time.sleep(5)
+        assert denied_clients(lab) == set()
+
+        allow(lab, "mirror", "--operation Read --topic '*' --group '*'", "--remove --force")
+        wait_for("a client without ACLs is denied", lambda: denied_clients(lab) == {"mirror"}, 30)
 
     assert_writer_cannot_delete(lab)
     assert_new_topic_has_its_replicas(lab, "new")

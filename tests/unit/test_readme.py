@@ -45,6 +45,8 @@ ansible-playbook: --limit
 docker and podman: --format --rm --stop-timeout --volumes
 Kafka's own tools: --command-config
 kafka-acls.sh: --add --allow-principal --cluster --group --operation --topic --list --principal
+kafka-acls.sh: --remove --transactional-id
+kafka-configs.sh: --delete-config
 kafka-features.sh: --feature --release-version
 dpkg: --force-confold
 ssh-add: --apple-load-keychain

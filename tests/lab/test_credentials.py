@@ -1,0 +1,186 @@
+"""Changes to the nodes' own credentials, on a real cluster that is already secured."""
+
+import re
+import signal
+
+import pytest
+
+from tests.support.clusters.lab_edits import MANUAL_CONNECTION, edit, run
+from tests.support.clusters.lab_rolls import assert_no_data_loss
+from tests.support.readers.manual import recipe_block
+
+from .base import TOPIC
+from .command import ExitCode, run_printed_command
+from .daemon import wait_for
+from .kafka_tools import run_kafka_tool
+from .kraft import KraftLab
+from .mixed_traffic import mixed_traffic
+from .producer import Producer
+from .settings import SCRAM
+
+SCRAM_MODULE = "org.apache.kafka.common.security.scram.ScramLoginModule required"
+LOGIN = 'username="kafka" password="old-secret"'
+NODES = "User:CN=node"  # their principal on the controller listener
+WATCH = ("--watch-clients", "--check-count", "10", "--check-interval", "5")
+ROLL_TIMEOUT = 600.0  # s
+
+each_cluster = pytest.mark.parametrize(
+    "options", [{"version": "3.9", "combined": True}, {"version": "4.4"}], ids=["3.9", "4.4"]
+)
+
+
+class SecuredLab(KraftLab):
+    """Mutual TLS to the controllers, SCRAM between the brokers, and ACLs. The PLAINTEXT listener
+    stays for the lab and the tool."""
+
+    def _settings_of(self, node, roles):
+        protocols = "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL,SASL_SSL:SASL_SSL"
+        settings = super()._settings_of(node, roles) | {
+            "listener.security.protocol.map": protocols,
+            "ssl.keystore.type": "PEM",
+            "ssl.keystore.location": self.issue(node, node.address),
+            "ssl.truststore.type": "PEM",
+            "ssl.truststore.location": self.authority.file,
+            "listener.name.controller.ssl.client.auth": "required",
+            "super.users": f"User:ANONYMOUS;User:kafka;{NODES}",
+        }
+        if "broker" not in roles:
+            return settings
+        return settings | {
+            "inter.broker.listener.name": "SASL_SSL",
+            "sasl.mechanism.inter.broker.protocol": SCRAM,
+            f"listener.name.sasl_ssl.{SCRAM.lower()}.sasl.jaas.config": f"{SCRAM_MODULE} {LOGIN};",
+        }
+
+    def issue(self, node, *names):
+        """Replace a node's key store. All certificates have the same subject."""
+        return self.authority.issue("node", *names).replace(node.directory / "key.pem")
+
+    def _try_create_topic(self):
+        self.add_user("kafka", "old-secret", acls=())
+        return super()._try_create_topic()
+
+
+def leader_ids(lab):
+    """Return the leaders of all partitions, with -1 for one that is offline."""
+    with lab.admin() as admin:
+        topics = admin.describe_topics()
+    return {partition["leader_id"] for topic in topics for partition in topic["partitions"]}
+
+
+@each_cluster
+def test_advice_ends_the_outage_after_a_password_was_changed_in_place(boot, options):
+    lab = boot(SecuredLab, **options)
+    with mixed_traffic(lab, f"bootstrap.servers={lab.bootstrap}", ["orders", "clicks"]):
+        # An isolated coordinator could not record the stall for the later run.
+        wait_for("the lock has a coordinator", lambda: bool(lab.lock_coordinator()), 60)
+        coordinator, _port = lab.lock_coordinator()
+        leader_id = lab.quorum_leader()
+        hosts = sorted(
+            lab.hosts, key=lambda host: host.address == coordinator or host.id == leader_id
+        )
+        first = hosts[0]
+        order = ",".join(str(host.id) for host in hosts)
+        lab.add_user("kafka", "new-secret", acls=())
+        edit(lab.hosts, "old-secret", "new-secret")
+
+        first_run = lab.launch("-t", "lab", "--no-confirm", "--broker-ids", order, *WATCH)
+        first_run.wait_for("DO NOT STOP", ROLL_TIMEOUT)
+        first_run.send(signal.SIGINT)
+        interrupted = first_run.finish(ROLL_TIMEOUT)
+        print(interrupted.output)
+        later_run = run(lab, "--unhealthy-time-limit 10", ExitCode.REFUSED)
+
+        assert lab.observer.nodes_with_new_pid() == [first.id]
+        for warning in re.findall(".*Stop it.*", interrupted.output):  # before the ISR shrank
+            assert "Do not stop a broker that has become the only in-sync replica" in warning
+        for result in (interrupted, later_run):
+            assert f"DO NOT STOP broker {first.id}" in result.last_message
+            assert "Stop it" not in result.last_message
+
+        lab.add_user("kafka", "old-secret", acls=())
+        edit(lab.hosts, "new-secret", "old-secret")
+        lab.wait_healthy()
+        with Producer(lab.broker_list, TOPIC) as producer:
+            stop, start = re.findall("`(.*?)`", interrupted.last_message)
+            assert run_printed_command(stop, lab.env).exit_code == 0
+            wait_for("the broker has exited", lambda: not first.is_up(), 60)
+            assert leader_ids(lab) == {host.id for host in hosts[1:]}
+            assert run_printed_command(start, lab.env).exit_code == 0
+            lab.wait_healthy()
+            resumed = run_printed_command(interrupted.commands[-1], lab.env, ROLL_TIMEOUT)
+            produced = producer.finish()
+
+    assert resumed.exit_code == 0, resumed.output
+    assert "has resumed" in resumed.output
+    assert_no_data_loss(produced)
+
+
+@each_cluster
+def test_recipe_for_a_new_scram_user_fails_no_write(boot, options):
+    lab = boot(SecuredLab, **options)
+
+    def step(phrase):
+        command = recipe_block(phrase, "authentication.rst")
+        return command.replace(MANUAL_CONNECTION, f"--bootstrap-server {lab.bootstrap}")
+
+    options = step("--roles all").splitlines()[-1]
+
+    with Producer(lab.broker_list, TOPIC) as producer:
+        run_kafka_tool(lab, step("--add-config"))
+        edit(lab.nodes, "User:kafka;", "User:kafka;User:kafka-2;")
+        run(lab, options)
+        edit(lab.hosts, LOGIN, 'username="kafka-2" password="PASSWORD"')
+        run(lab, options)
+        run_kafka_tool(lab, step("--delete-config"))
+        edit(lab.nodes, "User:kafka;", "")
+        run(lab, options)
+        result = producer.finish()
+
+    print(result)
+    assert_no_data_loss(result)
+    assert result.refused == 0
+
+
+@each_cluster
+def test_comma_in_super_users_is_refused_and_the_fix_rolls(boot, options):
+    lab = boot(SecuredLab, **options)
+    pids = lab.pids()
+
+    edit(lab.nodes, NODES, f"{NODES},User:alice")
+    refusal = run(lab, "--roles all", ExitCode.REFUSED)
+    assert refusal.stderr.count("Replace that comma") == 3
+    assert "alice" not in refusal.output
+    assert lab.pids() == pids
+
+    edit(lab.nodes, ",User:alice", ";User:CN=alice,OU=ops")
+    assert run(lab, "--roles all --quiet").output == ""
+    assert set(lab.pids().values()).isdisjoint(pids.values())
+
+
+@each_cluster
+def test_certificate_without_the_address_of_its_voter_is_refused_and_the_fix_rolls(boot, options):
+    lab = boot(SecuredLab, **options)
+    pids = lab.pids()
+
+    for voter in lab.voters:
+        lab.issue(voter, "localhost")
+    refusal = run(lab, "--roles all --dry-run --quiet", ExitCode.REFUSED)
+    assert refusal.stderr.count("LOSE THE QUORUM") == 3
+    assert lab.pids() == pids
+
+    for voter in lab.voters:
+        lab.issue(voter, "localhost", voter.address)
+    assert run(lab, "--roles all --quiet").output == ""
+    assert set(lab.pids().values()).isdisjoint(pids.values())
+
+
+def test_task_that_installs_such_a_certificate_stops_the_roll_at_the_first_controller(boot):
+    lab = boot(SecuredLab)
+    renewed = lab.authority.issue("node", "localhost")
+
+    command = f"""--while-stopped 'cp {renewed} "$LAB_HOST/key.pem"'"""
+    result = run(lab, f"--roles controllers {command}", ExitCode.ENDED_EARLY)
+
+    assert result.code == "certificate-not-valid"
+    assert len(lab.observer.nodes_with_new_pid()) == 1
