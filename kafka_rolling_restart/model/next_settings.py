@@ -46,6 +46,8 @@ class NextSettings:
     """False if the next start may read another file, as after a tarball upgrade."""
     super_users: SuperUsers | None = None
     """None unless the node is a controller whose authorizer may deny the nodes."""
+    super_users_commas: int = 0
+    """How many commas stand between two of its super users, to tell a new one from an old one."""
     may_allow_everyone: bool = False
     """Whether allow.everyone.if.no.acl.found is true, or is set to a value that is not known."""
 
@@ -53,6 +55,11 @@ class NextSettings:
     def names(self) -> set[str]:
         """The names of all lines."""
         return {*self.values, *self.hidden, *self.unknown}
+
+    @property
+    def super_users_fault(self) -> tuple[SuperUsers | None, int]:
+        """All that the host reveals about that list."""
+        return self.super_users, self.super_users_commas
 
     def has(self, name: str) -> bool:
         """Return whether a setting that Kafka knows is set."""

@@ -50,17 +50,20 @@ def with_quorum_risks(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, R
     return judged
 
 
-def _find_proven_super_users(roll: Roll, ready: Mapping[int, Readiness]) -> SuperUsers | None:
+def _find_proven_super_users(
+    roll: Roll, ready: Mapping[int, Readiness]
+) -> tuple[SuperUsers | None, int] | None:
     """Return a fault with which every planned controller is already running, so that a task may
-    write it again. One controller is no proof: an earlier run may have stopped after it."""
-    faults = {
-        None if host.settings.is_edited else host.settings.super_users
-        for node_id, host in ready.items()
-        if roll.brokers[node_id].is_controller and host.settings
-    }
-    if len(faults) != 1 or SuperUsers.UNVERIFIED in faults:  # such a list may change unnoticed
-        return None
-    return faults.pop()
+    write it again. If only some do, an earlier run may have stopped because of that fault."""
+    faults = set()
+    for node_id, host in ready.items():
+        if not roll.brokers[node_id].is_controller or host.settings is None:
+            continue
+        # a list that cannot be verified may change unnoticed
+        if host.settings.is_edited or host.settings.super_users is SuperUsers.UNVERIFIED:
+            return None
+        faults.add(host.settings.super_users_fault)
+    return faults.pop() if len(faults) == 1 else None
 
 
 def require_safe_quorum(roll: Roll, node: Broker) -> None:
@@ -129,7 +132,7 @@ def _find_risks(roll: Roll, node: Broker, upcoming: NextSettings | None) -> list
         readable = running if isinstance(running, RunningSettings) else None
         risks.append(find_missing_voters(node, readable, upcoming))
     super_users = upcoming.super_users
-    if super_users and upcoming.is_edited and super_users is not roll.proven_super_users:
+    if super_users and upcoming.is_edited and upcoming.super_users_fault != roll.proven_super_users:
         comma = find_comma(super_users)
         risks.append(comma or find_denied_nodes(super_users, _may_have_acls(roll)))
     return [risk for risk in risks if risk]

@@ -9,15 +9,16 @@ from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.availability import some_brokers
-from kafka_rolling_restart.rules.out_of_sync import by_topic
+from kafka_rolling_restart.rules.out_of_sync import by_topic, missing
 
 MAX_NAMES = 5  # topics or groups in a message
 # A new leader drops silent followers within 1.5 times replica.lag.time.max.ms, by default 30 s.
 ISR_SHRINK_S = 45.0
 CHECK_ISR = (
-    "Do not stop a broker that has become the only in-sync replica of replicated partitions "
-    "(`kafka-topics.sh --describe --under-replicated-partitions`): first undo the change that "
-    "keeps the other brokers from connecting to it"
+    "Do not stop a broker that has become the only in-sync replica of replicated partitions: first "
+    "undo the change that keeps the other brokers from connecting to it. The ISR can take "
+    f"{ISR_SHRINK_S:g} s to shrink, so check it no sooner after the stall began, with "
+    "--describe --under-replicated-partitions in kafka-topics.sh"
 )
 
 
@@ -55,11 +56,11 @@ def find_isolated(state: ClusterState | None, stalls: Sequence[Stall]) -> list[P
     if state is None:
         return []
     ids = {stall.broker_id for stall in stalls}
-    # The other ignored partitions lack only replicas that the operator has given up on.
-    awaiting_restart = () if state.blocking_broker_id is None else state.ignored
+    # If the operator has given up on the other replicas' brokers, waiting for them cannot help.
+    ignored = [item for item in state.ignored if missing(item).difference(item.offline_replicas)]
     return [
         partition
-        for partition in (*state.under_replicated, *awaiting_restart)
+        for partition in (*state.under_replicated, *ignored)
         if partition.leader in ids and len(partition.isr) == 1
     ]
 
@@ -113,7 +114,8 @@ def advice(
 
 def _describe_steps(roll: Roll, ids: Sequence[int]) -> str:
     """Return the steps of the guide's procedure for a lockout."""
-    stop = _in_parentheses(roll.hosts[node].stop_by_hand for node in ids if node in roll.hosts)
+    commands = ", ".join(f"`{roll.hosts[node].stop_by_hand}`" for node in ids if node in roll.hosts)
+    stop = f" ({commands})" if commands else ""
     verb, whom, condition = "is", "it", ""
     if len(ids) > 1:
         verb, whom, condition = "are", "them", ", as far as min ISR allows"
@@ -129,7 +131,10 @@ def _describe_isolation(roll: Roll, ids: Sequence[int], partitions: Sequence[Par
     """Return the steps for stalled brokers whose stop would take these partitions offline."""
     leaders = sorted({partition.isr[0] for partition in partitions})
     hosts = [roll.hosts[node] for node in ids if node in roll.hosts]
-    commands = (command for host in hosts for command in (host.stop_by_hand, host.start_by_hand))
+    commands = "".join(
+        f". Run `{host.stop_by_hand}`, and once its process has exited, `{host.start_by_hand}`"
+        for host in hosts
+    )
     whom = "it" if len(ids) == 1 else f"{some_brokers(ids)}, one at a time"
     return (
         f"DO NOT STOP {some_brokers(leaders)} yet: no other replica is in sync, so a stop would "
@@ -139,13 +144,8 @@ def _describe_isolation(roll: Roll, ids: Sequence[int], partitions: Sequence[Par
         "Restore a SCRAM password in Kafka too, which ends the outage without a restart. 2. Wait "
         "until the other replicas are back in the ISR. If only a restart applies the fix, as with "
         "a certificate, do not wait: those partitions are then offline until the broker is back. "
-        f"3. Stop and start {whom}{_in_parentheses(commands)}. 4. Resume the roll"
+        f"3. Restart {whom}{commands}. 4. Resume the roll"
     )
-
-
-def _in_parentheses(commands: Iterable[str]) -> str:
-    text = ", ".join(f"`{command}`" for command in commands)
-    return f" ({text})" if text else ""
 
 
 def _describe_causes(roll: Roll, ids: Sequence[int]) -> str:

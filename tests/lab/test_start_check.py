@@ -977,6 +977,12 @@ def test_controller_reports_whether_its_authorizer_accepts_the_nodes(node, lines
     assert node.start_check.result.settings.super_users is conclusion
 
 
+def test_controller_counts_only_the_commas_between_super_users(node):
+    node.check(CONTROLLER, AUTHORIZER, f"{ADMIN},User:CN=a,OU=b;User:c, User:")
+
+    assert node.start_check.result.settings.super_users_commas == 2
+
+
 @pytest.mark.parametrize("version", ["3.3", "3.9", NEWEST])
 def test_controller_listener_without_a_protocol_map_is_anonymous(node, version):
     node.start(version=version)

@@ -28,6 +28,7 @@ class QuorumWorld(CliWorld):
     is_quiet = True
     file = VOTERS
     super_users = ""
+    commas = 1
     is_edited = True
 
     def __init__(self, is_static=True, **schedule):
@@ -44,6 +45,7 @@ class QuorumWorld(CliWorld):
     def findings_of(self, server):
         if self.super_users and server.is_voter:
             yield f"check_super_users {self.super_users}"
+            yield f"check_super_users_commas {self.commas}"
         since_start_ms = 60_000 if self.is_edited and len(server.jvms) == 1 else -60_000
         yield f"check_properties_changed {server.jvm.start_ms + since_start_ms}"
 
@@ -153,13 +155,25 @@ def test_authorizer_of_an_unedited_file_is_not_judged(fault, options):
     assert BROKEN not in world.output
 
 
-def test_fault_that_every_controller_runs_with_may_be_written_again_before_the_stop():
+@pytest.mark.parametrize(
+    ("super_users", "commas", "exit_code", "is_reported"),
+    [("comma", 1, 0, False), ("comma", 2, ExitStatus.REFUSED, True), ("unverified", 1, 0, True)],
+)
+def test_edit_after_the_plan_may_only_repeat_the_fault_that_every_controller_runs_with(
+    super_users, commas, exit_code, is_reported
+):
     world = QuorumWorld()
-    world.deploy("comma")
+    world.super_users = super_users
     world.is_edited = False
-    world.after_plan = lambda: setattr(world, "is_edited", True)
 
-    assert world.run_cli(*CONTROLLERS).exit_code == 0
+    def edit():
+        world.is_edited = True
+        world.commas = commas
+
+    world.after_plan = edit
+
+    assert world.run_cli(*CONTROLLERS, "--unhealthy-time-limit=60").exit_code == exit_code
+    assert (BROKEN in world.output) is is_reported
 
 
 def test_old_comma_stops_the_roll_once_a_task_has_removed_allow_everyone():

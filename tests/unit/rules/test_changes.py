@@ -226,6 +226,7 @@ def test_edit_overridden_by_a_dynamic_setting_suggests_a_kafka_configs_command()
     )
     (change,) = compare(old, next_settings({IO_THREADS: "6"}))
     assert change.status is Status.NO_EFFECT
+    assert (change.old, change.new) == ("3", "6")
     assert change.command.endswith("--entity-default --add-config num.io.threads=6")
 
     # Nothing is reported if the line is unchanged, matches the dynamic value, or is removed.

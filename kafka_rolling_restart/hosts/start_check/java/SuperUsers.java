@@ -30,14 +30,14 @@ final class SuperUsers {
         String conclusion = value("authorizer.class.name").equals(AUTHORIZER) ? conclude() : "";
         if (!conclusion.isEmpty()) {
             response.say("super_users", conclusion);
+            response.say("super_users_commas", countCommas());
         }
     }
 
     private String conclude() {
         String[] users = value(SUPER_USERS).split("\\s*;\\s*");
         boolean areNodesListed = areNodesAnonymous() && Arrays.asList(users).contains("User:ANONYMOUS");
-        boolean hasComma = COMMA_AS_SEPARATOR.matcher(value(SUPER_USERS)).find();
-        if (hasComma && !areNodesListed && settings.isCertain(SUPER_USERS)) {
+        if (countCommas() > 0 && !areNodesListed && settings.isCertain(SUPER_USERS)) {
             return settings.mayAllowEveryone() ? "comma_with_allow_everyone" : "comma";
         }
         if (Boolean.parseBoolean(value(Settings.ALLOW_EVERYONE))) {
@@ -50,6 +50,10 @@ final class SuperUsers {
             return areNodesListed ? "" : "without_anonymous";
         }
         return String.join("", users).isEmpty() ? "empty" : "unverified";
+    }
+
+    private int countCommas() {
+        return COMMA_AS_SEPARATOR.split(value(SUPER_USERS), -1).length - 1;
     }
 
     private boolean areNodesAnonymous() {
