@@ -61,6 +61,11 @@ class SecuredLab(KraftLab):
         return super()._try_create_topic()
 
 
+def has_snapshot(node):
+    snapshots = node.directory.glob("data/__cluster_metadata-0/*.checkpoint")
+    return any(b"kafka-2" in path.read_bytes() for path in snapshots)
+
+
 def leader_ids(lab):
     """Return the leaders of all partitions, with -1 for one that is offline."""
     with lab.admin() as admin:
@@ -132,8 +137,14 @@ def test_recipe_for_a_new_scram_user_fails_no_write(boot, options):
         run(lab, options)
         edit(lab.hosts, LOGIN, 'username="kafka-2" password="PASSWORD"')
         run(lab, options)
-        run_kafka_tool(lab, step("--delete-config"))
+        lock_out = step("--add-config").replace("kafka-2", "kafka").replace("PASSWORD", "unused")
+        run_kafka_tool(lab, lock_out)
         edit(lab.nodes, "User:kafka;", "")
+        # This stands in for the day's wait, without which a restarted broker has no users at all.
+        edit(lab.nodes, "", "metadata.log.max.snapshot.interval.ms=1000\n")
+        run(lab, options)
+        wait_for("each node has a snapshot", lambda: all(map(has_snapshot, lab.nodes)), 60)
+        run_kafka_tool(lab, step("--delete-config"))
         run(lab, options)
         result = producer.finish()
 
