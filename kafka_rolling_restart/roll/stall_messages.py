@@ -9,16 +9,16 @@ from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.availability import some_brokers
-from kafka_rolling_restart.rules.out_of_sync import by_topic, missing
+from kafka_rolling_restart.rules.out_of_sync import by_topic
 
 MAX_NAMES = 5  # topics or groups in a message
 # A new leader drops silent followers within 1.5 times replica.lag.time.max.ms, by default 30 s.
 ISR_SHRINK_S = 45.0
 CHECK_ISR = (
     "Do not stop a broker that has become the only in-sync replica of replicated partitions: first "
-    "undo the change that keeps the other brokers from connecting to it. The ISR can take "
-    f"{ISR_SHRINK_S:g} s to shrink, so check it no sooner after the stall began, with "
-    "--describe --under-replicated-partitions in kafka-topics.sh"
+    "undo the change that keeps the other brokers from connecting to it. To find out, wait until "
+    f"the stall is {ISR_SHRINK_S:g} s old, and then list the under-replicated partitions with "
+    "kafka-topics.sh"
 )
 
 
@@ -56,11 +56,9 @@ def find_isolated(state: ClusterState | None, stalls: Sequence[Stall]) -> list[P
     if state is None:
         return []
     ids = {stall.broker_id for stall in stalls}
-    # If the operator has given up on the other replicas' brokers, waiting for them cannot help.
-    ignored = [item for item in state.ignored if missing(item).difference(item.offline_replicas)]
     return [
         partition
-        for partition in (*state.under_replicated, *ignored)
+        for partition in (*state.under_replicated, *state.ignored)
         if partition.leader in ids and len(partition.isr) == 1
     ]
 

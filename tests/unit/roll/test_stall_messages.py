@@ -114,8 +114,6 @@ def test_unknown_isr_states_the_condition():
         ({"under_replicated": (replace(ISOLATED, isr=(2,), leader=2),)}, False),
         ({"under_replicated": (replace(ISOLATED, leader=None),)}, False),  # it is already stopped
         ({"ignored": (ISOLATED,)}, True),  # as with --isr-grace
-        ({"ignored": (replace(ISOLATED, offline_replicas=(2, 3)),)}, False),  # on removed brokers
-        ({"under_replicated": (replace(ISOLATED, offline_replicas=(2, 3)),)}, True),
     ],
 )
 def test_partition_is_isolated_if_only_the_stalled_broker_is_in_sync(fields, is_isolated):
