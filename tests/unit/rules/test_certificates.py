@@ -227,9 +227,9 @@ def test_certificate_that_does_not_cover_the_advertised_host_is_a_warning(
 
 
 def voter(chain: Chain, is_newer: bool = True, **fields: Any) -> NodeTls:
-    fields = {"is_for_quorum": True, "is_host_verified": True} | fields
+    usual = {"advertised_host": "127.0.0.1", "is_for_quorum": True, "is_host_verified": True}
     store = Store("the key store", "/keys", chain, is_newer=is_newer)
-    return NodeTls((TlsListener("C", store, advertised_host="127.0.0.1", **fields),), time.time())
+    return NodeTls((TlsListener("C", store, **(usual | fields)),), time.time())
 
 
 @pytest.mark.parametrize(
@@ -269,6 +269,8 @@ def test_voter_that_a_task_leaves_without_its_address_is_invalid(ca):
     assert not find_newly_invalid(voter(sound), voter(faulty, is_host_verified=False))
     assert not find_newly_invalid(voter(sound), voter(()))
     assert not find_newly_invalid(NodeTls(), voter(faulty))
+    wildcard = issue_chain(ca, name="*")  # it would match even the empty name of an unknown host
+    assert not find_newly_invalid(voter(wildcard), voter(faulty, advertised_host=""))
 
 
 @pytest.mark.parametrize(
