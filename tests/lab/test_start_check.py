@@ -1013,7 +1013,9 @@ def test_voter_whose_file_names_an_older_store_without_its_address_is_refused(no
     context.load_cert_chain(node.directory / "broker.pem")
     node.start()
     node.serve(context)
+    time.sleep(0.05)  # file times lag by up to a clock tick, and the edit must follow the start
 
     verdict = node.check(CONTROLLER, f"{PROTOCOL}SSL", f"{PEM_KEY_STORE}/renewed.pem")
 
     assert re.match("refused: .*LOSE THE QUORUM", verdict)
+    assert not node.start_check.result.tls.listeners[0].key_store.is_newer
