@@ -48,7 +48,15 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal import keyboard
 from kafka_rolling_restart.output.writer import STDOUT, Sink, Writer
 from kafka_rolling_restart.registry.base import Registry, RunLock
-from kafka_rolling_restart.roll import clients, crashes, lockouts, marker, open_checks, plan
+from kafka_rolling_restart.roll import (
+    clients,
+    crashes,
+    lockouts,
+    marker,
+    open_checks,
+    plan,
+    replication,
+)
 from kafka_rolling_restart.roll.batch.batch import restart_batch
 from kafka_rolling_restart.roll.batch.tasks import run_post_start_tasks
 from kafka_rolling_restart.roll.certificates import require_valid_certificates
@@ -194,7 +202,7 @@ def naming_other_run(registry: Registry) -> Iterator[None]:
 
 def run_with_lock(setup: Setup, roll: Roll) -> Outcome:
     lock_owner = holder()
-    with setup.registry.lock(lock_owner) as lock:
+    with replication.explaining_lock_failure(roll), setup.registry.lock(lock_owner) as lock:
         is_read = _read_marker_again(setup, roll)
         write = lock.write_marker if is_read else _keep_unread_marker
         on_overflow = partial(_warn_about_full_marker, roll)
@@ -258,7 +266,8 @@ def run_roll(roll: Roll, lock: RunLock) -> Outcome:
     if down := [node for node in roll.restarting if node not in roll.marker.nodes]:
         roll.marker.add(down)
     outcome = open_checks.with_advice(roll, outcome)
-    return lockouts.with_advice(roll, outcome)
+    outcome = lockouts.with_advice(roll, outcome)
+    return replication.with_advice(roll, outcome)
 
 
 def _restart_plan(roll: Roll) -> None:

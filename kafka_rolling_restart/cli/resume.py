@@ -87,8 +87,9 @@ def resume_line(
     ``pace`` is the remaining pace: the canary prompt is shown only once. If the window is over, the
     command gets a new one: as long as the old one, or until the same time of day.
 
-    After a lockout, the command also restarts brokers that this run has restarted, because they
-    need the corrected configuration. It keeps --if-newer, which then skips those that do not.
+    After a lockout or a similar fault, the command also restarts brokers that this run has
+    restarted, because they need the corrected configuration. It keeps --if-newer, which then skips
+    those that do not.
     """
     pace = pace or Pace()
     options: list[tuple[str, str | None]] = []

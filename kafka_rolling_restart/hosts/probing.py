@@ -38,6 +38,9 @@ CHANGES_TIMEOUT_S = 20.0  # for reading the times of all files in a directory
 LOG_TIMEOUT_S = 4.0  # for reading the end of a log
 NODE_DOWN_TIMEOUT_S = 2.0  # for a query while the node is down and waits for its start
 START_FILES = ("Java", "Kafka", "its properties file")
+# On Debian, the PATH of an ordinary user lacks the directory of `service`. The sudo rules need not
+# allow a status command.
+WITH_SBIN = 'env PATH="$PATH":/usr/sbin:/sbin'
 
 
 class Prober:
@@ -277,5 +280,8 @@ class Prober:
         for command in (self._node.stop_command, self._node.start_command):
             unit, verb = unit_and_verb(command)
             if unit:
-                return " ".join("status" if word == verb else word for word in command.split())
+                words = ["status" if word == verb else word for word in command.split()]
+                if words[0] != "systemctl" and "/" not in words[0]:
+                    words.insert(0, WITH_SBIN)
+                return " ".join(words)
         return "pgrep -af kafka.Kafka"

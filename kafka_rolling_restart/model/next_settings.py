@@ -38,6 +38,9 @@ class NextSettings:
     definitions: Mapping[str, Definition] = field(default_factory=dict)
     version: str = ""
     """The version of the installed Kafka."""
+    machine_name: str = ""
+    """The host that Kafka advertises for a listener without one. It is only looked up if the file
+    has a line for the host that the installed Kafka ignores."""
     is_edited: bool = True
     """Whether the properties file may have changed since the node's process started."""
     path: str = ""

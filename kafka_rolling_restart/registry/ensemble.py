@@ -68,6 +68,7 @@ DENIED_ADVICE = (
     "Check the ACL with getAcl in zookeeper-shell, and authenticate as a user with that permission "
     "(--zookeeper-user)"
 )
+SASL_ADVICE = "If ZooKeeper requires SASL, pass --zookeeper-user with --zookeeper-auth sasl"
 HOME = "/kafka-rolling-restart"
 LOCK = f"{HOME}/lock"
 MARKER = f"{HOME}/stopped"  # the recovery marker, which outlives the session
@@ -142,6 +143,7 @@ class Connection:
         reasons = self._log.reasons = {}
         self._log.is_refused = False
         until = self.clock.now() + self.timeout
+        had_session = False
         try:
             connected = self.client.start_async()
             is_unreachable = (
@@ -152,17 +154,18 @@ class Connection:
             )
             if is_unreachable or not connected.wait(max(until - self.clock.now(), 0)):
                 raise CallTimedOut
-            # a login by SASL may fail only now
+            had_session = True
+            # a login by SASL may fail only now, and so may a session without one
             self.client.sync_async("/").get(timeout=self.timeout)
         except (*FAILURES, CallTimedOut) as error:
-            raise self._not_connected() from error
+            raise self._not_connected(had_session) from error
         self._opened = True
 
-    def _not_connected(self) -> RegistryUnavailable:
+    def _not_connected(self, had_session: bool) -> RegistryUnavailable:
         if self._log.is_refused:
             return RegistryDenied(
                 f"ZooKeeper at {self.hosts} rejected the credentials of {self.access.login}",
-                DENIED_ADVICE,
+                self._with_sasl_advice(DENIED_ADVICE),
                 code="zookeeper-login-refused",
             )
         reasons = []
@@ -175,7 +178,13 @@ class Connection:
             reasons.append(f"{server}: {shorten(reason)}")
         details = ", ".join(reasons) or SILENT
         text = f"ZooKeeper at {self.hosts} is not responding: {details}"
+        if had_session or advice == HUNG_UP_ADVICE:
+            advice = self._with_sasl_advice(advice)
         return RegistryUnavailable(text, advice)
+
+    def _with_sasl_advice(self, text: str) -> str:
+        uses_sasl = self.access.login is not None and self.access.scheme == SASL
+        return text if uses_sasl else f"{text}. {SASL_ADVICE}"
 
     def close(self) -> None:
         """End the session, and with it the lock."""
@@ -245,12 +254,11 @@ class Connection:
         grantee = "to unauthenticated clients (--zookeeper-user)"
         if login:  # with the scheme digest, a wrong password looks like another user
             grantee = f"to {login} (is the password correct?)"
-        return RegistryDenied(
+        text = self._with_sasl_advice(
             f"ZooKeeper at {self.hosts} denied permission to {verb} {path}: the ACL does not "
-            f"grant the `{permission}` permission {grantee}",
-            DENIED_ADVICE,
-            code="zookeeper-access-denied",
+            f"grant the `{permission}` permission {grantee}"
         )
+        return RegistryDenied(text, DENIED_ADVICE, code="zookeeper-access-denied")
 
 
 class Lock:

@@ -141,8 +141,9 @@ class ZooKeeper:
         for broker_id, answer in asked.items():
             with suppress(NoNodeError):
                 nodes[broker_id] = self._connection.ask(answer, timeout, f"{IDS}/{broker_id}")
-                protocol = self._kafka.client.access.protocol
-                listeners[broker_id] = kafka_addresses(nodes[broker_id][0], protocol)
+                data, stat = nodes[broker_id]
+                listeners[broker_id] = kafka_addresses(data, self._kafka.client.access.protocol)
+                self._kafka.first_metadata.registrations[broker_id] = stat.czxid
         if self._listener is None:
             self._listener = self._choose_listener(listeners)
         for broker_id, own in listeners.items():
@@ -203,7 +204,8 @@ class ZooKeeper:
             is_logging_in = NOT_YET in reason and self._kafka.clock.now() < until
             if not is_logging_in:
                 tries -= 1
-        self._speaks_kafka = not reason
+        # If no broker has metadata, the connection works, and metrics would hide that fault.
+        self._speaks_kafka = not reason or len(self._kafka.first_metadata.missing) == known > 0
         if self._speaks_kafka:
             return []
         text = (
@@ -296,7 +298,7 @@ class ZooKeeper:
             if leader is not None and leader not in self._kafka.addresses:
                 self._registrations([leader], 3.0)  # it was started since the run began
             if state is not None:
-                return replace(state, has_controller=leader is not None, leader=leader)
+                return self._with_controller(state, leader)
             if new := [name for name in self._connection.children(IDS) if name not in self._known]:
                 text = (
                     f"started since this run began: broker {', '.join(new)}. This run does not "
@@ -308,6 +310,12 @@ class ZooKeeper:
             LOG.debug("the controller is unknown", exc_info=True)
             return ClusterState(asked_at=0.0, answered_at=0.0, unknown=reason_of(error))
         return None
+
+    def _with_controller(self, state: ClusterState, leader: int | None) -> ClusterState:
+        if leader is None:
+            return replace(state, has_controller=False)
+        command = f"zookeeper-shell.sh {quoted(self.hosts)} delete /controller"
+        return replace(state, leader=leader, new_controller_command=command)
 
     def placement(
         self, stopping: Collection[int] | None = None, timeout: float | None = None

@@ -4,6 +4,7 @@ An ordinary health check does not: the metadata may list a broker that has just 
 lists that broker's replicas as online.
 """
 
+from collections.abc import Collection
 from dataclasses import replace
 
 from kafka_rolling_restart.model.cluster_state import ClusterState
@@ -31,11 +32,15 @@ def describe_failed_disks(state: ClusterState | None) -> str:
     for broker_id, partitions in by_broker.items():
         text = describe_offline_replicas(broker_id, partitions).text
         sentences.append(text[0].upper() + text[1:])
-    if len(by_broker) == 1:
-        advice = (
-            f"restart that broker first: use --broker-ids {min(by_broker)}, without "
-            "--started-before or --if-newer, which may skip it"
-        )
-    else:  # a roll lets only a single stuck broker go first
-        advice = "restart these brokers by hand, one at a time"
+    advice = describe_first_restart(by_broker.keys())
     return ". ".join([*sentences, f"After the repair of a disk, {advice}"])
+
+
+def describe_first_restart(stuck_ids: Collection[int]) -> str:
+    """Return how to restart the brokers that keep the cluster unhealthy, as a clause."""
+    if len(stuck_ids) > 1:  # a roll lets only a single stuck broker go first
+        return "restart these brokers by hand, one at a time"
+    return (
+        f"restart that broker first: use --broker-ids {min(stuck_ids)}, without "
+        "--started-before or --if-newer, which may skip it"
+    )

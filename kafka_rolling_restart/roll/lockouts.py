@@ -25,6 +25,7 @@ from kafka_rolling_restart.roll.clients import STALLED, TRAFFIC
 from kafka_rolling_restart.roll.marker import Lockout, RecoveryMarker, load
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.stall_messages import (
+    DO_NOT_STOP,
     advice,
     describe_stall,
     describe_traffic,
@@ -301,5 +302,7 @@ def with_advice(roll: Roll, outcome: Outcome) -> Outcome:
         "CLIENTS MAY STILL BE LOCKED OUT, so deal with that before you resume: "
         f"{describe_traffic(stalls)} had stopped"
     )
-    steps = advice(roll, stalls, settled_state(roll, stalls))
-    return replace(outcome, message=f"{outcome.message}. {warning}. {steps}")
+    sentences = [outcome.message, warning]
+    if DO_NOT_STOP not in outcome.message:
+        sentences.append(advice(roll, stalls, settled_state(roll, stalls)))
+    return replace(outcome, message=". ".join(sentences))

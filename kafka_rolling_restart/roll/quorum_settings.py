@@ -53,16 +53,15 @@ def with_quorum_risks(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, R
 def _find_proven_super_users(
     roll: Roll, ready: Mapping[int, Readiness]
 ) -> tuple[SuperUsers | None, int] | None:
-    """Return a fault with which every planned controller is already running, so that a task may
-    write it again. If only some do, an earlier run may have stopped because of that fault."""
+    """Return a fault with which every voter is already running, so that a task may write it again.
+    If only some are seen to, an earlier run may have stopped because of that fault."""
     faults = set()
-    for node_id, host in ready.items():
-        if not roll.brokers[node_id].is_controller or host.settings is None:
-            continue
+    for voter in (node for node in roll.brokers.values() if node.is_controller):
+        settings = ready[voter.id].settings if voter.id in ready else None
         # a list that cannot be verified may change unnoticed
-        if host.settings.is_edited or host.settings.super_users is SuperUsers.UNVERIFIED:
+        if settings is None or settings.is_edited or settings.super_users is SuperUsers.UNVERIFIED:
             return None
-        faults.add(host.settings.super_users_fault)
+        faults.add(settings.super_users_fault)
     return faults.pop() if len(faults) == 1 else None
 
 

@@ -10,10 +10,13 @@ from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.availability import some_brokers
 from kafka_rolling_restart.rules.out_of_sync import by_topic
+from kafka_rolling_restart.rules.replication import find_isolated
 
 MAX_NAMES = 5  # topics or groups in a message
 # A new leader drops silent followers within 1.5 times replica.lag.time.max.ms, by default 30 s.
 ISR_SHRINK_S = 45.0
+DO_NOT_STOP = "DO NOT STOP"  # a message gives the steps for an isolated broker only once
+END_THIS_RUN = "End this run (q or Ctrl-C) before you intervene on a broker"
 CHECK_ISR = (
     "Do not stop a broker that has become the only in-sync replica of replicated partitions: first "
     "undo the change that keeps the other brokers from connecting to it. To find out, wait until "
@@ -51,23 +54,21 @@ def ignore_option(roll: Roll, stalls: Sequence[Stall]) -> str:
     return f"--ignore-clients={shlex.quote(ignored)}"
 
 
-def find_isolated(state: ClusterState | None, stalls: Sequence[Stall]) -> list[Partition]:
+def isolated_by(stalls: Sequence[Stall], state: ClusterState | None) -> list[Partition]:
     """Return the partitions that have other replicas, but only a stalled broker in their ISR."""
-    if state is None:
-        return []
-    ids = {stall.broker_id for stall in stalls}
-    return [
-        partition
-        for partition in (*state.under_replicated, *state.ignored)
-        if partition.leader in ids and len(partition.isr) == 1
-    ]
+    return find_isolated(state, {stall.broker_id for stall in stalls})
+
+
+def isolation_key(partitions: Sequence[Partition]) -> str:
+    """Return the key of the warning about these, which the health check and a stall share."""
+    return f"isolated {sorted({partition.isr[0] for partition in partitions})}"
 
 
 def settled_state(roll: Roll, stalls: Sequence[Stall]) -> ClusterState | None:
     """Return the state at the last health check, or None if the ISRs of the stalled brokers may
     have shrunk since."""
     state = roll.watch.last_state
-    if state is None or find_isolated(state, stalls):
+    if state is None or isolated_by(stalls, state):
         return state
     holds = roll.clients.holds if roll.clients else {}
     for stall in stalls:
@@ -83,7 +84,7 @@ def advice(
     """Return what to do about stalls. ``state`` has the ISRs, if they are known. ``is_running``:
     this run is still waiting for the stalls."""
     sentences = []
-    isolated = find_isolated(state, stalls)
+    isolated = isolated_by(stalls, state)
     groups = {group for stall in stalls for group in stall.groups}
     if len(groups) == 1 and not any(stall.topics for stall in stalls):
         then = "this run continues by itself" if is_running else "resume the roll"
@@ -94,10 +95,10 @@ def advice(
             "Follow the steps below only if they cannot fetch from the broker",
         ]
     if is_running:
-        sentences.append("End this run (q or Ctrl-C) before you intervene on a broker")
+        sentences.append(END_THIS_RUN)
     ids = [stall.broker_id for stall in stalls]
     if isolated:
-        sentences.append(_describe_isolation(roll, ids, isolated))
+        sentences.append(describe_isolation(roll, isolated, ids))
     else:
         if state is None or state.unknown:
             sentences.append(CHECK_ISR)
@@ -125,9 +126,12 @@ def _describe_steps(roll: Roll, ids: Sequence[int]) -> str:
     )
 
 
-def _describe_isolation(roll: Roll, ids: Sequence[int], partitions: Sequence[Partition]) -> str:
-    """Return the steps for stalled brokers whose stop would take these partitions offline."""
+def describe_isolation(
+    roll: Roll, partitions: Sequence[Partition], stalled_ids: Sequence[int] = ()
+) -> str:
+    """Return the steps for the brokers whose stop would take these partitions offline."""
     leaders = sorted({partition.isr[0] for partition in partitions})
+    ids = stalled_ids or leaders
     hosts = [roll.hosts[node] for node in ids if node in roll.hosts]
     commands = "".join(
         f". Run `{host.stop_by_hand}`, and once its process has exited, `{host.start_by_hand}`"
@@ -135,7 +139,7 @@ def _describe_isolation(roll: Roll, ids: Sequence[int], partitions: Sequence[Par
     )
     whom = "it" if len(ids) == 1 else f"{some_brokers(ids)}, one at a time"
     return (
-        f"DO NOT STOP {some_brokers(leaders)} yet: no other replica is in sync, so a stop would "
+        f"{DO_NOT_STOP} {some_brokers(leaders)} yet: no other replica is in sync, so a stop would "
         f"leave {counted(len(partitions), 'partition')} without a leader ({by_topic(partitions)}). "
         "The other brokers probably cannot authenticate to it or reach it, as after a change of "
         "the inter-broker credentials, certificate or listener. 1. Undo that change on every host. "

@@ -12,7 +12,8 @@ from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryDenied
 from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Health, Verdict, some
-from kafka_rolling_restart.roll import open_checks
+from kafka_rolling_restart.roll import open_checks, replication
+from kafka_rolling_restart.roll.addresses import require_same_addresses
 from kafka_rolling_restart.roll.clients import STALLED, ClientChecks
 from kafka_rolling_restart.roll.crashes import require_no_crashes
 from kafka_rolling_restart.roll.failed_disks import describe_failed_disks, warn_of_failed_disks
@@ -38,13 +39,10 @@ CHECK_LAG = "Check the logs, the network and the disks of the lagging brokers"
 
 
 def _position(roll: Roll, postponed: Collection[int] = ()) -> RollPosition:
-    restarted = roll.progress.having(State.RESTARTED)
     pending = [*eligible(roll.pending, roll.watch.quorum)[:1], *roll.pending]
     return RollPosition(
         pending=tuple(dict.fromkeys(broker.id for broker in pending)),
-        recovering=frozenset(
-            record.broker.id for record in restarted if record.recovered_at is None
-        ),
+        recovering=roll.recovering_ids,
         postponed=frozenset(postponed),
     )
 
@@ -88,12 +86,14 @@ def wait_for_health(
     catch_up = roll.watch.begin_wait(rule.limit)
     has_warned = False
     clients = ClientChecks(roll, roll.clients) if roll.clients else None
+    outage_warnings = replication.OutageWarnings(roll)
     count = rule.count
 
     def check_with_clients() -> Verdict:
         verdict = check(roll, postponed)
         # This comes second, so that it includes every partition that the check found online.
         verdict = open_checks.judge(roll, verdict)
+        require_same_addresses(roll)
         if clients is None:
             return verdict
         return clients.judge(verdict, completes_streak=roll.progress.healthy + 1 >= count)
@@ -107,6 +107,7 @@ def wait_for_health(
         if verdict.is_catching_up and not has_warned:
             has_warned = _warn_of_long_catch_up(roll, catch_up)
         _note_blips(roll, verdict)
+        outage_warnings.note(verdict)
         snapshot = verdict.snapshot or roll.progress.snapshot
         verdicts.append((verdict, snapshot.under_replicated if snapshot else None))
         roll.update_progress(
@@ -117,7 +118,7 @@ def wait_for_health(
     earlier_blips = roll.blips.begin_wait()
     roll.enter(Step.WAITING)
     roll.report.begin_wait(rule.count)
-    rest = partial(roll.watch.sleep_until_next_check, recovering=_position(roll).recovering)
+    rest = partial(roll.watch.sleep_until_next_check, recovering=roll.recovering_ids)
     try:
         healthy_at = wait_until_healthy(
             check_with_clients,
@@ -135,8 +136,9 @@ def wait_for_health(
         if clients and (advice := clients.advice()):
             raise EndedEarly(_join(text, failed_disks, advice), code=STALLED) from error
         had_blips = roll.blips.count - earlier_blips >= FREQUENT
-        on_lag = failed_disks or _advice_on_lag(roll, catch_up, error.was_cut_short)
-        raise _never_healthy(roll, text, verdicts, had_blips, on_lag) from error
+        cause = _join(failed_disks, replication.describe_outage(roll, roll.watch.last_state))
+        cause = cause or _advice_on_lag(roll, catch_up, error.was_cut_short)
+        raise _never_healthy(roll, text, verdicts, had_blips, cause) from error
     if not open_checks.close(roll):  # the cluster is unhealthy for as long as a loss is suspected
         wait_for_health(roll, rule, postponed, before_streak, will_be_repeated)
         return True
@@ -152,7 +154,7 @@ def _with_check_for_crashes(roll: Roll, before_streak: Callable[[], bool]) -> Ca
     streak. The first streaks run to their end, so that clients and data are verified too. A node
     that has never lasted for a streak is as good as down, and is left to the time limit."""
     streaks = 0
-    recovered = {node.id for node in roll.done} - _position(roll).recovering
+    recovered = {node.id for node in roll.done} - roll.recovering_ids
 
     def begin_streak() -> bool:
         nonlocal streaks
@@ -176,18 +178,18 @@ def _never_healthy(
     text: str,
     verdicts: Sequence[tuple[Verdict, int | None]],
     had_blips: bool,
-    on_lag: str,
+    cause: str,
 ) -> EndedEarly | Refused:
     """Return the error for a wait that has run out of time: ``text``, and what to do."""
     advice = ""
     if had_blips and not roll.availability.isr_grace:
         advice = roll.blips.advice
     if roll.touched:
-        text += f". {_join(advice, on_lag) or what_to_do(verdicts, roll.progress.count)}"
+        text += f". {_join(advice, cause) or what_to_do(verdicts, roll.progress.count)}"
         return EndedEarly(text, code="cluster-not-healthy")
     last, _ = verdicts[-1]
-    advice = advice or f"Fix this, then try again.{last.how_to_accept}"
-    text += f". No broker was touched. {_join(on_lag, advice)}"
+    advice = advice or f"Fix this, then try again.{replication.how_to_accept(roll, last)}"
+    text += f". No broker was touched. {_join(cause, advice)}"
     return Refused(text, code="cluster-not-healthy")
 
 
@@ -215,20 +217,24 @@ def _warn_of_long_catch_up(roll: Roll, catch_up: CatchUp) -> bool:
 
 
 def _advice_on_lag(roll: Roll, catch_up: CatchUp, was_cut_short: bool) -> str:
-    """Return sentences about the lagging replicas after a failed wait, or "" if nothing is
-    known."""
+    """Return sentences about the lagging replicas after a failed wait, or "" if nothing is known.
+    If a broker needs another restart, add it to the resume command."""
     if not roll.watch.under_replicated:
         return ""
     throttles = _describe_throttles(roll)
+    advice = throttles
     if catch_up.growth and catch_up.description:
-        return _join("The lag is growing, so waiting is unlikely to help", throttles or CHECK_LAG)
-    if was_cut_short:
+        advice = _join("The lag is growing, so waiting is unlikely to help", throttles or CHECK_LAG)
+    elif was_cut_short:
         text = (
             "Replicas were catching up, but that does not extend the wait after the maintenance "
             "window (--until). Wait until all are in sync before you continue"
         )
         return _join(text, throttles)
-    return throttles
+    if throttles:  # removing them needs no restart
+        return advice
+    replication.repeat_restart_outside_isr(roll)
+    return replication.describe_outside_isr(roll, advice) or advice
 
 
 def _join(*sentences: str) -> str:

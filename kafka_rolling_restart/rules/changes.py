@@ -16,6 +16,7 @@ from kafka_rolling_restart.model.changes import Change, DynamicSetting, RunningS
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 from kafka_rolling_restart.rules.controller_settings import ALLOW_EVERYONE, with_cluster_effect
 from kafka_rolling_restart.rules.hazards import describe_harm
+from kafka_rolling_restart.rules.listeners import find_harmful_old_lines
 from kafka_rolling_restart.rules.settings import (
     LISTENER_PREFIX,
     NODE_IDS,
@@ -38,12 +39,16 @@ def compare(
     """Return the edits that the next start will read, in the order of their names. With
     ``is_upgrade``, that start runs another version of Kafka."""
     changes = []
+    harmful_old_lines = find_harmful_old_lines(running, upcoming) if is_upgrade else set()
     for name in sorted(upcoming.names.union(running.static)):
         if name in upcoming.repeated and upcoming.is_edited:
             note = f"a later line sets it to {upcoming.values.get(name, HIDDEN)}"
             ignored = upcoming.repeated[name] or HIDDEN
             changes.append(Change(name, new=ignored, note=note, status=Status.NO_EFFECT))
-        if name not in upcoming.unknown:
+        change: Change | None
+        if name in harmful_old_lines:
+            change = _describe_ignored_address(name, upcoming)
+        elif name not in upcoming.unknown:
             change = _compare_setting(name, running, upcoming)
         elif name not in running.static:
             change = _describe_unknown(name, upcoming)
@@ -84,8 +89,10 @@ def _compare_values(name: str, running: RunningSettings, upcoming: NextSettings)
     old_value, new_value = in_effect(running, upcoming)
     old = old_value(name)
     new = new_value(name)
-    if _is_same(name, old, new, upcoming) or (name in NODE_IDS and not is_set):
+    if _is_same(name, old, new, upcoming):
         return None
+    if name in NODE_IDS and (not is_set or new in map(old_value, NODE_IDS)):
+        return None  # Kafka derives one of the two lines from the other
     # DescribeConfigs returns the value of a config provider without saying so
     if (
         was_set
@@ -139,6 +146,15 @@ def _describe_dropped(name: str, running: RunningSettings, upcoming: NextSetting
         note = f"Kafka {upcoming.version} no longer knows it"
         return Change(name, note=note, status=Status.NO_EFFECT)
     return None
+
+
+def _describe_ignored_address(name: str, upcoming: NextSettings) -> Change:
+    """The change has no values, so that it is the same for all brokers."""
+    note = (
+        f"Kafka {upcoming.version} no longer knows it, so the broker will move to ANOTHER ADDRESS. "
+        "Write `listeners` and `advertised.listeners` first"
+    )
+    return Change(name, "used", "ignored", note, is_risky=True, is_setting=False)
 
 
 def _describe_unknown(name: str, upcoming: NextSettings) -> Change:

@@ -13,6 +13,7 @@ from kafka_rolling_restart.rules import quorum as quorums
 from kafka_rolling_restart.rules.availability import some_brokers
 from kafka_rolling_restart.rules.liveness import why_unreliable
 from kafka_rolling_restart.rules.out_of_sync import by_topic, missing
+from kafka_rolling_restart.rules.replication import judge_metadata
 
 DETAILED = 200  # the most partitions that --verbose lists
 UNDER_REPLICATED = "under-replicated"
@@ -160,7 +161,7 @@ def _cluster_reasons(
     if state.unknown or not state.sources:
         text = state.unknown or "no broker reported partition state"
         return [Reason("cluster", text, code="cluster-state-unknown")]
-    reasons = _partitions(state)
+    reasons = judge_metadata(state) + _partitions(state)
     if not state.has_controller:
         reasons.append(NO_CONTROLLER)
     if state.quorum is not None:
@@ -194,10 +195,12 @@ def _partitions(state: ClusterState) -> list[Reason]:
         if fenced := awaited & state.fenced:
             text += f"; fenced, so down or still starting: {some_brokers(fenced)}"
         if unstable := awaited & state.unstable:
+            remedies = "fix it, restart it first with --broker-ids, or use --accept-out-of-sync"
+            if unstable & state.outside_isr:
+                remedies = "fix it, or restart it first with --broker-ids"
             text += (
                 f"; --isr-grace does not cover repeated drops from the ISR, as on "
-                f"{some_brokers(unstable)} (fix it, restart it first with --broker-ids, or use "
-                "--accept-out-of-sync)"
+                f"{some_brokers(unstable)} ({remedies})"
             )
         names = ", ".join(map(str, partitions[:DETAILED]))
         detail = f"{kind}s in the metadata of {sources}: {names}"

@@ -1,6 +1,8 @@
 """The broker settings that Kafka 3.0 or 4.0 has removed, and that operators delete on purpose."""
 
 MIGRATION = "zookeeper.metadata.migration.enable"  # set only during a migration to KRaft
+ENSEMBLE = "zookeeper.connect"
+ENSEMBLE_TLS = "zookeeper.ssl.client.enable"
 PREFIXES = ("zookeeper.", "password.encoder.")
 NAMES = (
     "advertised.host.name",

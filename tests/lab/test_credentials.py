@@ -122,6 +122,36 @@ def test_advice_ends_the_outage_after_a_password_was_changed_in_place(boot, opti
 
 
 @each_cluster
+@pytest.mark.parametrize("coordinates_lock", [False, True])
+def test_isolated_broker_is_named_without_watching_clients(boot, options, coordinates_lock):
+    lab = boot(SecuredLab, **options)
+    with mixed_traffic(lab, f"bootstrap.servers={lab.bootstrap}", ["orders", "clicks"]):
+        wait_for("the lock has a coordinator", lambda: bool(lab.lock_coordinator()), 60)
+        coordinator, _port = lab.lock_coordinator()
+        first = next(
+            host for host in lab.hosts if (host.address == coordinator) is coordinates_lock
+        )
+        lab.add_user("kafka", "new-secret", acls=())
+        edit(lab.hosts, "old-secret", "new-secret")
+
+        streak = "--check-count 16 --check-interval 5 --unhealthy-time-limit 45"
+        options = f"--broker-ids {first.id} --elect-preferred-leaders {streak} --quiet"
+        stopped = run(lab, options, ExitCode.ENDED_EARLY)
+        dry_run = run(lab, "--dry-run", ExitCode.REFUSED)
+        later_run = run(lab, "--unhealthy-time-limit 10", ExitCode.REFUSED)
+
+        assert lab.observer.nodes_with_new_pid() == [first.id]
+        assert stopped.stderr.count("DO NOT STOP") == 2  # a warning, and the last message
+        assert (later_run.code == "cluster-not-healthy") is not coordinates_lock
+        for result in (stopped, dry_run, later_run):
+            assert result.last_message.count(f"DO NOT STOP broker {first.id}") == 1
+            assert "--accept-out-of-sync" not in result.output
+
+        lab.add_user("kafka", "old-secret", acls=())
+        lab.wait_healthy()
+
+
+@each_cluster
 def test_recipe_for_a_new_scram_user_fails_no_write(boot, options):
     lab = boot(SecuredLab, **options)
 

@@ -71,6 +71,10 @@ class MetadataSnapshot:
         names = ("members", "in_zookeeper_mode", "serving", "in_sync")
         return all(getattr(self, name) == getattr(other, name) for name in names)
 
+    @property
+    def outside_isr(self) -> frozenset[int]:
+        return frozenset(self._ids) - self.in_sync
+
     @cached_property
     def partitions(self) -> tuple[Replicas, ...]:
         return tuple(
@@ -279,6 +283,10 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
     def _snapshot_of(self, node: Server) -> MetadataSnapshot:
         return self._world.metadata.at(node.metadata_current_until)
 
+    def has_metadata(self, address: Address, timeout: float) -> bool:
+        with self.open(address, timeout) as node:
+            return not node.awaits_metadata
+
     def metadata(
         self,
         address: Address,
@@ -306,6 +314,7 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
                 topics=self._topics(node) if with_placement else (),
                 led_by_others=clients.led_by_others(preferred) if clients and preferred else (),
                 coordinators=frozenset(sorted(snapshot.in_sync)[:COORDINATORS]),
+                outside_isr=snapshot.outside_isr,
             )
         if self._load.metadata_decoding_s:
             self._sleep_or_time_out(self._load.metadata_decoding_s, until)

@@ -48,7 +48,8 @@ def roll_with_broken_properties(fleet: Fleet, node: Node) -> CompletedRun:
     assert result.exit_code == ExitCode.BROKER_DOWN, result.output
     # If the final message explains how to fix the start, the start command is suggested next.
     has_failed = result.code == "broker-down" and "[start-failed]" in result.output
-    command = "service kafka status" if has_failed else START
+    status = 'env PATH="$PATH":/usr/sbin:/sbin service kafka status'
+    command = status if has_failed else START
     assert result.commands[-1].endswith(f" 192.0.2.12 '{command}'")
     return result
 

@@ -15,8 +15,9 @@ from kafka_rolling_restart.model.broker import Broker, ranges
 from kafka_rolling_restart.model.cluster_state import Placement
 from kafka_rolling_restart.model.inspection import Inspection
 from kafka_rolling_restart.model.offline_replicas import find_offline_replicas
-from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
+from kafka_rolling_restart.model.verdict import Health, Problem, Reason, Verdict
 from kafka_rolling_restart.rules.availability import topic_impact, why_impact_is_unknown
+from kafka_rolling_restart.rules.replication import advise_on_metadata
 
 OVERVIEW_S = 10.0
 OVERVIEW_IF_UNHEALTHY_S = 1.5  # it decides nothing then, and may be waiting for a dead broker
@@ -61,6 +62,8 @@ def inspect(checker: Checker, verdict: Verdict, ids: Sequence[int], clock: Clock
         reassigning=state.reassigned if state else None,
         lock_holder=answers.get("lock"),
     )
+    if advice := advise_on_metadata(state):
+        inspection = replace(inspection, warnings=(Problem(advice, code="not-serving"),))
     if leadership is not None:
         elsewhere = sum(own.preferred - own.led for own in leadership.values())
         inspection = replace(inspection, not_on_preferred_leader=elsewhere)

@@ -32,6 +32,7 @@ from kafka_rolling_restart.registry.kafka.client import (
     Reassignment,
     first_response,
 )
+from kafka_rolling_restart.registry.kafka.first_metadata import FirstMetadata
 from kafka_rolling_restart.registry.kafka.lag import measure_lag
 
 LOG = logging.getLogger(__name__)
@@ -64,6 +65,7 @@ class Brokers:
         self.addresses: dict[int, Address] = {}
         self.fenced: frozenset[int] = frozenset()
         self.without_listener: set[int] = set()  # brokers that came back without our listener
+        self.first_metadata = FirstMetadata(client, clock)  # used only with ZooKeeper
         self._has_zookeeper = has_zookeeper
         self._restarted: Collection[int] = ()  # the brokers that were restarted last
         self._moved: Reassignments = {}  # at the last check
@@ -87,13 +89,15 @@ class Brokers:
     def others(
         self, without: Collection[int] = (), ids: Collection[int] | None = None
     ) -> Collection[int]:
-        """Return which of the brokers ``ids`` (by default all) to send requests to. Fenced brokers
-        and the brokers ``without`` are left out, unless few others remain."""
+        """Return which of the brokers ``ids`` (by default all) to send requests to. Brokers that
+        are fenced or have no metadata are left out, unless no other remains. So are the brokers
+        ``without``, unless few others remain."""
         asked = list(self.addresses) if ids is None else ids
-        unfenced = [broker_id for broker_id in asked if broker_id not in self.fenced]
-        others = [broker_id for broker_id in unfenced if broker_id not in without]
-        if 2 * len(others) < len(unfenced):  # perhaps these joined since the run began
-            others += [broker_id for broker_id in unfenced if broker_id in without]
+        uninformed = self.fenced | self.first_metadata.missing
+        informed = [broker_id for broker_id in asked if broker_id not in uninformed]
+        others = [broker_id for broker_id in informed if broker_id not in without]
+        if 2 * len(others) < len(informed):  # perhaps these joined since the run began
+            others += [broker_id for broker_id in informed if broker_id in without]
         return others or asked
 
     def all_addresses(self) -> list[Address]:
@@ -171,7 +175,22 @@ class Brokers:
         return replace(state, asked_at=asked_at, answered_at=self.clock.now())
 
     def _state(self, restarted: Collection[int], limit: float) -> ClusterState:
-        return self._state_by(self.answering(restarted), restarted, limit)
+        """Return the state of a ZooKeeper cluster. `Kraft` overrides this."""
+        sources = self.answering(restarted)  # first, because it fails fast behind a firewall
+        silent = self.first_metadata.query(self.addresses, restarted, limit)
+        without_metadata = self.first_metadata.missing
+        if not without_metadata.isdisjoint(sources):
+            sources = self.answering(restarted)
+        state = self._state_by(sources, restarted, limit)
+        # a restarted broker is not ready until it has shown that it has metadata
+        unready = dict.fromkeys(silent.intersection(restarted), NOT_REPORTED)
+        unready.update(state.loading_reasons)
+        return replace(
+            state,
+            without_metadata=without_metadata,
+            loading=tuple(sorted(unready)),
+            loading_reasons=tuple(unready.items()),
+        )
 
     def _state_by(
         self, sources: Sequence[int], restarted: Collection[int], limit: float
@@ -208,13 +227,17 @@ class Brokers:
         self._behind = frozenset(behind)
         self._moved = moving
         self._knows_moves = knows_moves
+        offline = _union(answer.offline for answer in answers)
+        # a broker that only receives the new replicas of a reassignment is not outside the ISRs
+        assigned = frozenset(node for item in (*behind, *offline) for node in item.replicas)
         return ClusterState(
             asked_at=0,  # `state` sets both times
             answered_at=0,
             sources=tuple(sources),
             partitions=max(answer.partitions for answer in answers),
             under_replicated=tuple(behind),
-            offline=_union(answer.offline for answer in answers),
+            offline=offline,
+            outside_isr=assigned.intersection(*(answer.outside_isr for answer in answers)),
             unlisted=frozenset(chain.from_iterable(answer.unlisted for answer in answers)),
             loading=tuple(sorted(loading)),
             loading_reasons=tuple(loading.items()),

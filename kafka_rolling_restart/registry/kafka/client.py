@@ -122,6 +122,7 @@ class Metadata:
     leadership: Mapping[int, Leadership] = field(default_factory=dict)
     # the brokers that have offline replicas, and that the response does not list as running
     unlisted: frozenset[int] = frozenset()
+    outside_isr: frozenset[int] = frozenset()  # see `ClusterState`
 
 
 class Reassignment(NamedTuple):
@@ -269,6 +270,11 @@ class KafkaClient:
             }
             return Nodes(answer.cluster_id or "", brokers, fenced)
 
+    def has_metadata(self, address: Address, timeout: float) -> bool:
+        """Return whether a broker has received any metadata, see `require_brokers`."""
+        request = MetadataRequest(topics=[], allow_auto_topic_creation=False)
+        return bool(self.ask(address, request, timeout, lowest=1).brokers)
+
     def metadata(
         self,
         address: Address,
@@ -319,6 +325,7 @@ class KafkaClient:
                 coordinators=frozenset(coordinators),
                 leadership=_leadership(answer.topics, preferred) if preferred else {},
                 unlisted=with_offline_replicas - {broker.node_id for broker in answer.brokers},
+                outside_isr=_outside_isr(answer.topics, [*under_replicated, *offline]),
             )
 
     def replicas(
@@ -624,6 +631,19 @@ def _partition(topic: str, state: Any) -> Partition:
         leader=leader,
         offline_replicas=tuple(state.offline_replicas),
     )
+
+
+def _outside_isr(topics: Sequence[Any], lagging: Sequence[Partition]) -> frozenset[int]:
+    """Return the brokers of the ``lagging`` partitions that are in no ISR. A partition that is
+    offline or has a single replica proves nothing, because its ISR never becomes empty."""
+    ids = {broker_id for partition in lagging for broker_id in partition.replicas}
+    for topic in topics:
+        if not ids:
+            break
+        for partition in topic.partitions:
+            if partition.leader_id >= 0 and len(partition.replica_nodes) > 1:
+                ids.difference_update(partition.isr_nodes)
+    return frozenset(ids)
 
 
 def _what_is_unknown(answer: Any) -> str:

@@ -263,12 +263,17 @@ def test_root_needs_no_sudo_and_no_password() -> None:
     assert set(shell.secrets.values()) == {None}
 
 
+# On Debian, an ordinary user's PATH lacks /usr/sbin.
+SERVICE_STATUS = 'env PATH="$PATH":/usr/sbin:/sbin service kafka status'
+
+
 @pytest.mark.parametrize(
     ("stop", "start", "log_command", "expected_command"),
     [
-        ("stop", "service kafka start", "", "service kafka status"),
+        ("stop", "service kafka start", "", SERVICE_STATUS),
+        ("stop", "/sbin/service kafka start", "", "/sbin/service kafka status"),
         ("stop", "systemctl start kafka", "", "systemctl status kafka"),
-        ("service kafka stop", "service kafak start", "", "service kafka status"),
+        ("service kafka stop", "service kafak start", "", SERVICE_STATUS),
         ("stop", "/opt/start-kafka.sh", "", "pgrep -af kafka.Kafka"),
         ("stop", "service kafka start", "tail /log", "tail /log"),
     ],

@@ -7,7 +7,7 @@ import pytest
 from kafka_rolling_restart.errors import ExitStatus
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.model.traffic import Stall
-from kafka_rolling_restart.roll.stall_messages import CHECK_ISR, advice, find_isolated
+from kafka_rolling_restart.roll.stall_messages import CHECK_ISR, advice, isolated_by
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import Schedule, Signal
 from tests.support.worlds.schedules import HEALTHY_BROKER
@@ -117,4 +117,4 @@ def test_unknown_isr_states_the_condition():
     ],
 )
 def test_partition_is_isolated_if_only_the_stalled_broker_is_in_sync(fields, is_isolated):
-    assert bool(find_isolated(ClusterState(0, 0, **fields), [STALL])) is is_isolated
+    assert bool(isolated_by([STALL], ClusterState(0, 0, **fields))) is is_isolated

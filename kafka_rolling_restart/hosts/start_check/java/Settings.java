@@ -3,6 +3,8 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.io.PrintStream;
 import java.lang.reflect.Field;
+import java.net.InetAddress;
+import java.net.UnknownHostException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
@@ -96,6 +98,20 @@ final class Settings {
             }
         }
         response.say("version", build.getProperty("version", ""));
+        sayMachineName();
+    }
+
+    /** Print the name that replaces an ignored host name. The lookup may be slow, so it is rare. */
+    private void sayMachineName() {
+        boolean hasOldLine = values.containsKey("host.name") || values.containsKey("advertised.host.name");
+        if (!hasOldLine || definitions.containsKey("host.name") || values.containsKey("advertised.listeners")) {
+            return;
+        }
+        try {
+            response.say("machine_name", InetAddress.getLocalHost().getCanonicalHostName());
+        } catch (UnknownHostException unresolvable) {
+            // Without a name, the plan warns about the old line.
+        }
     }
 
     /** Return a line with the name, type and default of each setting. Some builds have thousands. */
@@ -135,7 +151,7 @@ final class Settings {
             if (name.matches("(?i).*(passw|secret|token|jaas|credential|key).*")) {
                 response.addSecret(value);
             }
-            if (PLAUSIBLE_NAME.matcher(name).matches()) {
+            if (PLAUSIBLE_NAME.matcher(name).matches() || name.equals("port")) { // of Kafka 2
                 response.say("unknown", name);
             }
         } else if (type.equals("PASSWORD") || Response.containsSecret(value)) {

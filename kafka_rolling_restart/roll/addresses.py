@@ -1,0 +1,61 @@
+"""Stop a roll at the first broker that an upgrade from Kafka 2 has moved to another address.
+
+Such a broker rejoins the ISRs, so the cluster is healthy. The plan warns about the move only if the
+new Kafka is already installed, see `find_harmful_old_lines` in ``rules/listeners.py``.
+"""
+
+from kafka_rolling_restart.errors import EndedEarly
+from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
+from kafka_rolling_restart.registry.base import joined
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.running_settings import read_running_settings
+from kafka_rolling_restart.rules.listeners import ADVERTISED, find_old_address_lines
+
+
+def require_same_addresses(roll: Roll) -> None:
+    """Raise `EndedEarly` if a restarted broker has moved, according to the last health check."""
+    recovering = roll.recovering_ids
+    moves = {node: _describe_move(roll, node) for node in roll.done if node.id in recovering}
+    moves = {node: move for node, move in moves.items() if move}
+    if not moves:
+        return
+    commands = []
+    for node in moves:
+        roll.update_record(node, problem="has moved to another address")
+        roll.restart_again_on_resume(node)
+        host = roll.hosts[node.id]
+        commands.append(
+            f"`{host.stop_by_hand}`, and once its process has exited, `{host.start_by_hand}`"
+        )
+    steps = (
+        "Clients may be UNABLE TO CONNECT there. FIRST write `listeners` and "
+        "`advertised.listeners` into the file of every broker, because a resumed roll would move "
+        "the next one. If SSH does not work at the new address, restart by hand before you "
+        f"resume: {'; '.join(commands)}"
+    )
+    raise EndedEarly(". ".join([*moves.values(), steps]), code="configuration-broken")
+
+
+def _describe_move(roll: Roll, node: Broker) -> str:
+    before = roll.running_settings.get(node.id)
+    lines = find_old_address_lines(before) if isinstance(before, RunningSettings) else []
+    old_address = joined((node.host, node.port))
+    new_address = roll.watch.last_observation(node.id).member.address
+    if not lines or new_address.lower() in ("", old_address.lower()):
+        return ""
+    after = read_running_settings(roll, node)
+    if isinstance(after, Unreadable):  # the new address may not work, so go by the version
+        record = roll.record(node)
+        is_upgrade = record.new_version not in ("", record.old_version)
+        dropped = lines if is_upgrade else []
+    elif ADVERTISED in after.static:
+        dropped = []
+    else:
+        dropped = [name for name in lines if not after.static.get(name)]
+    if not dropped:
+        return ""
+    return (
+        f"{node} has MOVED from {old_address} to {new_address}, because it no longer reads "
+        f"{' and '.join(dropped)} (Kafka 3 ignores those lines)"
+    )

@@ -1,0 +1,187 @@
+"""Apply `rules/replication.py` to a roll: warn during a wait for health, and give the steps out of
+the trouble in the last message. Nothing here decides whether the cluster is healthy."""
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+
+from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
+from kafka_rolling_restart.model.changes import Unreadable
+from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
+from kafka_rolling_restart.model.fate import Outcome
+from kafka_rolling_restart.model.verdict import Verdict
+from kafka_rolling_restart.roll.failed_disks import describe_first_restart
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.running_settings import request_settings
+from kafka_rolling_restart.roll.stall_messages import (
+    DO_NOT_STOP,
+    END_THIS_RUN,
+    describe_isolation,
+    isolation_key,
+)
+from kafka_rolling_restart.rules.availability import some_brokers
+from kafka_rolling_restart.rules.health import UNDER_REPLICATED
+from kafka_rolling_restart.rules.replication import (
+    NO_METADATA,
+    advise_on_metadata,
+    describe_metadata_causes,
+    find_isolated,
+    find_isolated_brokers,
+    find_outside_isr,
+)
+
+NO_METADATA_WARNING_S = 30.0  # a working controller sends the metadata within a few seconds
+ISOLATION_WARNING_S = 20.0  # followers rejoin sooner after a pause of their leader
+PROTOCOL = "inter.broker.protocol.version"
+
+
+class OutageWarnings:
+    """The urgent warnings of one wait for health. Writes are failing in both of their cases."""
+
+    def __init__(self, roll: Roll) -> None:
+        self._roll = roll
+        self._isolated: set[str] = set()  # the names of those partitions at the last check
+        self._isolated_since = 0.0
+
+    def note(self, verdict: Verdict) -> None:
+        state = self._roll.watch.last_state
+        for reason in verdict.reasons:
+            if reason.key == NO_METADATA and reason.seen_for_s >= NO_METADATA_WARNING_S:
+                text = f"{reason}. {advise_on_metadata(state)}"
+                self._roll.warn_once(text, code=reason.code, key=reason.text, is_urgent=True)
+        self._note_isolation(_find_isolated(self._roll, state))
+
+    def _note_isolation(self, partitions: Sequence[Partition]) -> None:
+        roll = self._roll
+        names = set(map(str, partitions))
+        has_any_recovered = not names >= self._isolated
+        if has_any_recovered or not self._isolated:
+            self._isolated_since = roll.clock.now()
+        self._isolated = names
+        if names and roll.clock.now() - self._isolated_since >= ISOLATION_WARNING_S:
+            text = f"{describe_isolation(roll, partitions)}. {END_THIS_RUN}"
+            key = isolation_key(partitions)
+            roll.warn_once(text, code=UNDER_REPLICATED, key=key, is_urgent=True)
+
+
+def _running_ids(roll: Roll, state: ClusterState) -> set[int]:
+    down = roll.watch.out_of_sync.down | state.fenced | state.unlisted
+    return roll.watch.expected.keys() - down
+
+
+def _find_isolated(roll: Roll, state: ClusterState | None) -> list[Partition]:
+    """Return the partitions of the isolated brokers, unless replicas are catching up."""
+    since_progress_s = roll.clock.now() - roll.watch.out_of_sync.progress_at
+    if state is None or since_progress_s < ISOLATION_WARNING_S:
+        return []
+    brokers = find_isolated_brokers(state, _running_ids(roll, state), roll.recovering_ids)
+    return find_isolated(state, brokers)
+
+
+def _find_outside_isr(roll: Roll) -> frozenset[int]:
+    state = roll.watch.last_state
+    return find_outside_isr(state, _running_ids(roll, state)) if state else frozenset()
+
+
+def describe_outage(roll: Roll, state: ClusterState | None) -> str:
+    """Return the steps for a broker that has no metadata or is isolated, or "" if there is none."""
+    if advice := advise_on_metadata(state):
+        return advice  # without a working controller, the ISRs mean nothing
+    isolated = _find_isolated(roll, state)
+    return describe_isolation(roll, isolated) if isolated else ""
+
+
+def how_to_accept(roll: Roll, verdict: Verdict) -> str:
+    """Return `Verdict.how_to_accept`, unless that option would spread the fault of a broker."""
+    if describe_outage(roll, roll.watch.last_state) or _find_outside_isr(roll):
+        return ""
+    return verdict.how_to_accept
+
+
+def repeat_restart_outside_isr(roll: Roll) -> None:
+    """Have the resume command restart the brokers again that this run has left outside the ISRs."""
+    ids = _find_outside_isr(roll)
+    for node in roll.done:
+        if node.id in ids:
+            roll.restart_again_on_resume(node)
+
+
+def describe_outside_isr(roll: Roll, on_lag: str = "") -> str:
+    """Return the steps for the running brokers that are in no ISR, or "" if there are none.
+    ``on_lag`` is the advice for when no cause is known."""
+    state = roll.watch.last_state
+    ids = _find_outside_isr(roll)
+    if state is None or not ids:
+        return ""
+    verb = "is" if len(ids) == 1 else "are"
+    finding = f"{some_brokers(ids).capitalize()} {verb} running, but {verb} in no ISR"
+    cause = _describe_protocol(roll, state, min(ids))
+    if not cause and ids & state.without_metadata:
+        cause = f"No metadata has arrived there. {describe_metadata_causes(state)}"
+    cause = cause or on_lag or "Unless the replicas are still catching up, check the log there"
+    is_in_resume_command = len(ids) == 1 and ids <= {node.id for node in roll.done}
+    if is_in_resume_command:
+        return f"{finding}. {cause}. Fix the cause on every host before you resume"
+    return f"{finding}. {cause}. After the fix, {describe_first_restart(ids)}"
+
+
+def _describe_protocol(roll: Roll, state: ClusterState, broker_id: int) -> str:
+    """Return the advice to pin the inter-broker protocol, or "" if that cannot be the cause."""
+    if roll.registry.is_kraft:
+        return ""
+    own = _read_protocol(roll, [broker_id])
+    of_others = _read_protocol(roll, set(state.sources) - state.outside_isr)
+    if own and of_others:
+        if own == of_others:
+            return ""
+        return (
+            f"Broker {broker_id} uses {PROTOCOL} {own}, and the others use {of_others}. Set "
+            f"{PROTOCOL}={of_others} until all brokers are upgraded"
+        )
+    versions = {
+        version
+        for record in roll.progress.records
+        for version in (record.old_version, record.new_version)
+    }
+    if len(versions - {""}) < 2:
+        return ""
+    return (
+        f"The brokers run different Kafka versions. Set {PROTOCOL} to the old version until all "
+        "are upgraded"
+    )
+
+
+def _read_protocol(roll: Roll, ids: Collection[int]) -> str:
+    """Return the inter-broker protocol of one of these brokers, such as 2.8, or "" if unknown."""
+    known = sorted(roll.brokers.keys() & ids)
+    if not known:
+        return ""
+    running = request_settings(roll.registry, roll.clock, roll.brokers[known[0]], attempts=1)
+    if isinstance(running, Unreadable):
+        return ""
+    value = running.static.get(PROTOCOL) or running.defaults.get(PROTOCOL, "")
+    match = re.match(r"0\.\d+\.\d+|\d+\.\d+", value.strip())
+    return match[0] if match else ""
+
+
+def with_advice(roll: Roll, outcome: Outcome) -> Outcome:
+    """Add the steps that end an outage to the last message of a run that has stopped for another
+    reason, such as Ctrl-C."""
+    advice = describe_outage(roll, roll.watch.last_state)
+    is_given = advice in outcome.message or DO_NOT_STOP in outcome.message
+    if is_given or outcome.status == ExitStatus.DONE:
+        return outcome
+    return replace(outcome, message=f"{outcome.message}. {advice}")
+
+
+@contextmanager
+def explaining_lock_failure(roll: Roll) -> Iterator[None]:
+    """If the block fails to use the lock, look for an isolated broker. As the coordinator of the
+    lock's group, such a broker cannot write, and the run would never reach a health check."""
+    try:
+        yield
+    except RegistryUnavailable as error:
+        if roll.registry.is_kraft and not error.is_permanent:
+            error.advice = describe_outage(roll, roll.watch.read_state()) or error.advice
+        raise

@@ -1,0 +1,91 @@
+"""Running brokers that do not replicate, as the state of the partitions shows them. Pure functions.
+
+- A broker *without metadata* serves nothing, although the ISRs may look complete.
+- An *isolated* broker is the only in-sync replica of its partitions, because the others cannot
+  fetch from it. Its stop would take those partitions offline.
+- A broker *outside the ISRs* cannot fetch from the others. Its stop does no further harm.
+"""
+
+from collections.abc import Collection
+
+from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
+from kafka_rolling_restart.model.verdict import Reason
+from kafka_rolling_restart.rules.availability import some_brokers
+from kafka_rolling_restart.rules.out_of_sync import missing
+
+NO_METADATA = "no metadata"  # the key of the reason
+
+
+def find_without_metadata(state: ClusterState | None) -> frozenset[int]:
+    """Return the brokers without metadata, unless the partitions already show that they are out of
+    sync. A restart may repair those, as it may any stuck broker."""
+    if state is None or state.unknown:
+        return frozenset()
+    return state.without_metadata - state.outside_isr
+
+
+def judge_metadata(state: ClusterState) -> list[Reason]:
+    ids = find_without_metadata(state)
+    if not ids:
+        return []
+    verb, whom = ("has", "it") if len(ids) == 1 else ("have", "them")
+    text = (
+        f"{some_brokers(ids)} {verb} no metadata: {name_controller(state)} has sent {whom} nothing"
+    )
+    return [Reason(NO_METADATA, text, code="not-serving")]
+
+
+def name_controller(state: ClusterState) -> str:
+    return "the controller" if state.leader is None else f"the controller (broker {state.leader})"
+
+
+def advise_on_metadata(state: ClusterState | None) -> str:
+    """Return what to do about the brokers of `find_without_metadata`, or "" if there are none."""
+    ids = find_without_metadata(state)
+    if state is None or not ids:
+        return ""
+    return (
+        f"WRITES FAIL on the partitions of {some_brokers(ids)} for as long as the metadata is "
+        f"missing. {describe_metadata_causes(state)}"
+    )
+
+
+def describe_metadata_causes(state: ClusterState) -> str:
+    text = f"Check the log of {name_controller(state)}"
+    if command := state.new_controller_command:
+        text += f". If it has stopped working, elect another controller: `{command}`"
+    return (
+        f"{text}. If a broker denies its requests instead, as after a mistake in super.users, "
+        "that broker needs the fix and a restart"
+    )
+
+
+def find_isolated(state: ClusterState | None, broker_ids: Collection[int]) -> list[Partition]:
+    """Return the partitions that have other replicas, but only one of these brokers in the ISR."""
+    if state is None:
+        return []
+    return [
+        partition
+        for partition in (*state.under_replicated, *state.ignored)
+        if partition.leader in broker_ids and len(partition.isr) == 1
+    ]
+
+
+def find_isolated_brokers(
+    state: ClusterState, running: Collection[int], recovering: Collection[int]
+) -> frozenset[int]:
+    """Return the ``running`` brokers that at least two others have stopped following. A single
+    follower may have a fault of its own, and one that is ``recovering`` is expected to lag."""
+    followers: dict[int, set[int]] = {}
+    for partition in (*state.under_replicated, *state.in_grace):
+        if partition.leader in running and len(partition.isr) == 1:
+            followers.setdefault(partition.isr[0], set()).update(missing(partition))
+    expected_to_follow = set(running).difference(recovering)
+    return frozenset(
+        leader for leader, absent in followers.items() if len(absent & expected_to_follow) >= 2
+    )
+
+
+def find_outside_isr(state: ClusterState, running: Collection[int]) -> frozenset[int]:
+    """Return the ``running`` brokers that are in no ISR, and that the run is waiting for."""
+    return state.outside_isr.intersection(running, missing(*state.under_replicated))
