@@ -13,7 +13,10 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from kafka import KafkaAdminClient  # type: ignore[import-untyped,unused-ignore]
-from kafka.errors import UnknownBrokerIdError  # type: ignore[import-untyped,unused-ignore]
+from kafka.errors import (  # type: ignore[import-untyped,unused-ignore]
+    TopicAlreadyExistsError,
+    UnknownBrokerIdError,
+)
 from kafka.protocol.metadata import (  # type: ignore[import-untyped,unused-ignore]
     FindCoordinatorRequest,
 )
@@ -299,8 +302,10 @@ class BaseLab(ABC):
         try:
             with self.admin() as admin:
                 admin.create_topics({TOPIC: {"assignments": assignments}}, wait_for_metadata=True)
-        except UnknownBrokerIdError:  # the request was not sent, so a retry is safe
+        except UnknownBrokerIdError:
             return False
+        except TopicAlreadyExistsError:  # the last attempt failed only while it awaited the topic
+            pass
         return True
 
     def _with_agents(self, jars: Jars) -> Jars:

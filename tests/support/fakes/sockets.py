@@ -55,7 +55,7 @@ class Relay:
 
     def serve(self, client: socket.socket) -> None:
         self.connection_count += 1
-        with client, socket.create_connection(self._server) as server:
+        with client, suppress(ConnectionError), socket.create_connection(self._server) as server:
             threading.Thread(target=self._forward, args=(server, client), daemon=True).start()
             self._forward(client, server)
 

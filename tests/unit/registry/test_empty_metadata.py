@@ -3,10 +3,14 @@
 Both states were recorded from Kafka 3.9.1.
 """
 
+from types import SimpleNamespace
+
 import pytest
 
 from kafka_rolling_restart.errors import RegistryUnavailable
-from tests.support.fakes.zookeeper import ZooKeeperHarness
+from kafka_rolling_restart.rules.health import judge_cluster
+from tests.support.fakes.kafka import FakePartition
+from tests.support.fakes.zookeeper import ZooKeeperHarness, register_brokers
 
 BEFORE_FIRST_UPDATE = {"brokers": (), "topics": {}, "leader": -1}
 AFTER_CONTROLLER_ELECTION = {"topics": {}}
@@ -48,6 +52,94 @@ def test_client_rejects_metadata_without_brokers(harness, method, arguments):
 def test_metadata_without_brokers_leaves_the_cluster_state_unknown(harness):
     harness.kafka.set_state(**BEFORE_FIRST_UPDATE)
     assert "lists no brokers" in harness.state().unknown
+
+
+def start_again(harness, *ids, **state):
+    """Give these brokers a new registration, and let the registry see it."""
+    register_brokers(harness, *ids)
+    harness.kafka.set_state(*ids, **state)
+    stat = SimpleNamespace(czxid=object())
+    harness.ensemble.get_async = lambda path: (harness.ensemble.nodes[path], stat)
+    harness.registry.observe(ids)
+
+
+def reasons(harness, *restarted):
+    return [reason.text for reason in judge_cluster({}, {}, harness.state(*restarted))]
+
+
+@pytest.mark.parametrize("broker_id", [1, 3])  # the partitions are read from brokers 1 and 2
+def test_broker_without_metadata_is_unhealthy_although_the_isrs_are_complete(harness, broker_id):
+    start_again(harness, broker_id, **BEFORE_FIRST_UPDATE)
+
+    assert harness.registry._try_kafka(3) == []
+    assert reasons(harness) == [
+        f"broker {broker_id} has no metadata: the controller (broker 2) has sent it nothing"
+    ]
+    assert broker_id not in harness.state().sources
+    assert harness.registry.placement().topics
+
+    harness.kafka.set_state(broker_id, brokers=harness.kafka.nodes[2].state.brokers)
+    assert reasons(harness) == []
+
+
+def test_broker_without_metadata_that_is_in_no_isr_is_only_out_of_sync(harness):
+    partitions = (FakePartition((1, 2, 3), isr=(2, 3), leader=2), FakePartition((1,), (1,), 1))
+    harness.kafka.set_state(topics={"t": partitions})
+    start_again(harness, 1, **BEFORE_FIRST_UPDATE)
+
+    assert harness.registry._try_kafka(3) == []
+    assert reasons(harness) == ["1 under-replicated partition, waiting for broker 1 (t: 1)"]
+
+
+def test_connection_is_kept_if_no_broker_has_metadata(harness):
+    start_again(harness, 1, 2, 3, **BEFORE_FIRST_UPDATE)
+
+    assert harness.registry._try_kafka(3) == []
+    assert "lists no brokers" in harness.state().unknown
+
+
+def test_each_process_is_queried_only_until_it_has_metadata(harness):
+    def count_queries():
+        harness.kafka.request_hosts.clear()
+        harness.state()
+        return harness.kafka.recipients_of("Metadata").count(3)
+
+    assert count_queries() == 0
+    start_again(harness, 3)
+    assert [count_queries(), count_queries()] == [1, 0]
+
+
+def test_restarted_broker_is_not_ready_until_it_has_shown_its_metadata(harness):
+    start_again(harness, 3, versions={"Metadata": -1})
+
+    assert harness.state(3).loading == (3,)
+    assert harness.state(1).loading == ()
+
+
+def test_kraft_controller_of_a_migration_is_not_to_be_deleted(harness):
+    assert harness.state().new_controller_command == (
+        "zookeeper-shell.sh 127.0.0.1:1 delete /controller"
+    )
+    harness.led_by_kraft()
+    assert harness.state().new_controller_command == ""
+
+
+@pytest.mark.parametrize(
+    ("other_partition", "outside_isr"),
+    [
+        (FakePartition((2, 3), isr=(2, 3), leader=2), {1}),
+        (FakePartition((1, 3), isr=(1, 3), leader=3), set()),
+        (FakePartition((1,), isr=(1,), leader=1), {1}),
+        (FakePartition((1, 3), isr=(1,), leader=-1), {1}),
+    ],
+)
+def test_only_replicated_online_partitions_show_that_a_broker_is_in_an_isr(
+    harness, other_partition, outside_isr
+):
+    lagging = FakePartition((1, 2, 3), isr=(2, 3), leader=2)
+    harness.kafka.set_state(topics={"t": (lagging,), "u": (other_partition,)})
+
+    assert harness.state().outside_isr == outside_isr
 
 
 def test_another_broker_lists_the_topics(harness):

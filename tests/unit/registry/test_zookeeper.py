@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from kazoo.exceptions import InvalidACLError, NoAuthError
+from kazoo.exceptions import ConnectionLoss, InvalidACLError, NoAuthError
 from kazoo.protocol.states import KeeperState
 
 from kafka_rolling_restart.clock import Clock
@@ -31,11 +31,13 @@ from kafka_rolling_restart.registry.ensemble import LOCK, Connection, Lock
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.zookeeper import LOGIN_S, ZooKeeper, host_of
-from kafka_rolling_restart.settings.access import KafkaAccess, ZooKeeperAccess
+from kafka_rolling_restart.settings.access import DIGEST, SASL, KafkaAccess, Login, ZooKeeperAccess
+from kafka_rolling_restart.settings.secret import Secret
 from tests.simulation.clock import WorldClock
 from tests.simulation.zookeeper import RESPONSE_TIME_S, Ensemble, SimulatedConnection
 from tests.support.fakes.sockets import Relay, listening
 from tests.support.fakes.zookeeper import ZooKeeperHarness
+from tests.support.worlds.single_restart import raising
 
 SSH_STILL_CONNECTING = ListenerStatus(serves=False, reason=f"127.0.0.1 {NOT_YET}")
 ENDPOINTS = """{"host": "n1", "endpoints":
@@ -381,6 +383,7 @@ def test_the_first_connection_is_waited_for_unless_every_server_refuses(
         SlowConnection(world, reasons, takes_s=60).connect()
     assert world.clock.now() - started_at == pytest.approx(expected_wait_s)
     assert raised.value.advice.startswith("Check that ZooKeeper is running")
+    assert "SASL" not in raised.value.advice
 
 
 def test_refusal_leaves_time_to_try_the_servers_next_address() -> None:
@@ -475,6 +478,30 @@ def test_closed_connection_suggests_bootstrap_server() -> None:
         with pytest.raises(RegistryUnavailable) as raised, closing(registry):
             registry.connect()
     assert "For Kafka's port, use --bootstrap-server" in raised.value.advice
+    assert "--zookeeper-auth sasl" in raised.value.advice
+
+
+def test_session_that_ends_at_its_first_request_suggests_sasl() -> None:
+    """A server with sessionRequireClientSASLAuth does that (ZooKeeper 3.8)."""
+    connection = SimulatedConnection(make_zookeeper_world())
+    connection.client.sync_async = raising(ConnectionLoss())
+
+    with pytest.raises(RegistryUnavailable) as raised:
+        connection.connect()
+
+    assert "--zookeeper-auth sasl" in raised.value.advice
+
+
+@pytest.mark.parametrize("scheme", [DIGEST, SASL])
+def test_denied_login_suggests_sasl_unless_it_is_in_use(scheme: str) -> None:
+    connection = SimulatedConnection(make_zookeeper_world())
+    connection.access = ZooKeeperAccess(
+        login=Login("--zookeeper-user", "admin", Secret("password")), scheme=scheme
+    )
+
+    message = str(connection.denied("/brokers/ids", "read"))
+
+    assert ("--zookeeper-auth sasl" in message) is (scheme == DIGEST)
 
 
 def test_silent_server_is_awaited_even_if_the_others_refuse() -> None:

@@ -198,6 +198,37 @@ def test_run_that_is_repeated_without_the_fix_stops_at_the_same_controller(fault
     assert world.stopped_ids == [5, 5]
 
 
+@pytest.mark.parametrize("broker_ids", ["5", "5,6"])
+def test_old_fault_is_not_excused_by_a_plan_without_every_voter(broker_ids):
+    """These controllers may run with the fault only because an earlier run restarted them."""
+    world = QuorumWorld(post_stop=UPGRADE)
+    world.deploy("comma")
+    world.is_edited = False
+
+    world.run_cli(*CONTROLLERS, f"--broker-ids={broker_ids}", "--while-stopped=deploy")
+
+    assert (world.ending.code, world.stopped_ids) == (BROKEN, [5])
+
+
+def test_old_fault_is_not_excused_if_one_voter_runs_without_it():
+    world = QuorumWorld(post_stop=UPGRADE)
+    world.deploy("comma")
+    world.is_edited = False
+    findings_of = world.findings_of
+    world.findings_of = lambda server: () if server.id == 4 else findings_of(server)
+    world.arguments = (*CONTROLLERS, "--while-stopped=deploy")
+
+    assert world.make_roll().proven_super_users is None
+
+
+def test_old_fault_of_every_voter_is_excused_if_the_plan_also_has_brokers():
+    world = QuorumWorld(post_stop=UPGRADE)
+    world.deploy("comma")
+    world.is_edited = False
+
+    assert world.run_cli("--roles=all", "--check-count=2", "--while-stopped=deploy").exit_code == 0
+
+
 @pytest.mark.parametrize("is_in_plan", [True, False])
 def test_warning_is_printed_once_for_each_node(is_in_plan):
     world = QuorumWorld()

@@ -29,6 +29,7 @@ from kafka_rolling_restart.rules.hazards import (
     topics_at_risk,
 )
 from kafka_rolling_restart.rules.settings import synonyms_of
+from kafka_rolling_restart.settings.obsolete import ENSEMBLE_TLS
 from tests.support.samples.properties_files import KAFKA_SAMPLE_FILE, OPERATOR_FILE
 
 RETENTION_HOURS = "log.retention.hours"
@@ -727,3 +728,32 @@ def test_compaction_in_the_file_protects_topics_unless_it_is_overridden(dynamic_
     upcoming = next_settings({CLEANUP_POLICY: "compact"})
 
     assert topics_at_risk(lost, {"orders": {}}, running, upcoming) == at_risk
+
+
+@pytest.mark.parametrize(("node_id", "is_change"), [("1", False), ("2", True)])
+def test_node_id_that_kafka_3_derives_from_broker_id_is_no_change(node_id, is_change):
+    after = running_settings({"broker.id": "1", "node.id": node_id})
+
+    changes = compare(running_settings({"broker.id": "1"}), as_read_at_start(after, None))
+
+    assert bool(changes) is is_change
+
+
+@pytest.mark.parametrize(
+    ("edits", "is_risky"),
+    [
+        ({"zookeeper.connect": "zk4:2181,zk5:2181/kafka"}, True),
+        ({"zookeeper.connect": "zk1:2281,zk2:2281/kafka"}, True),
+        ({"zookeeper.connect": "zk1:2281,zk2:2281/kafka", ENSEMBLE_TLS: "true"}, False),
+        ({"zookeeper.connect": "zk4:2281/kafka", ENSEMBLE_TLS: "true"}, True),
+        ({"zookeeper.connect": "zk1:2181,zk2:2181,zk3:2181/kafka"}, False),
+        ({"zookeeper.connect": "zk4:2181, ZK2/kafka"}, False),
+        ({}, False),  # a migration to KRaft removes the line
+    ],
+)
+def test_move_to_another_ensemble_is_risky(edits, is_risky):
+    running = running_settings({"zookeeper.connect": "zk1:2181,zk2:2181/kafka"})
+
+    change = compare(running, next_settings(edits))[0]
+
+    assert (change.name, change.is_risky) == ("zookeeper.connect", is_risky)

@@ -3,7 +3,7 @@
 import pytest
 
 from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
-from kafka_rolling_restart.model.next_settings import NextSettings
+from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 from kafka_rolling_restart.rules.changes import as_read_at_start, compare
 from kafka_rolling_restart.rules.hazards import find_lost_lines, find_other_harms
 
@@ -123,3 +123,50 @@ def test_switch_to_a_listener_that_was_added_dynamically_is_sound():
     running = RunningSettings(PLAIN, overridden_by=dynamic)
 
     assert risky_changes(running, edited(PLAIN, {NAME: "SSL"})) == []
+
+
+HOST, ADVERTISED_HOST, ADVERTISED_PORT = "host.name", "advertised.host.name", "advertised.port"
+# The old address lines of a broker on Kafka 2, its other lines, the lines that are added for the
+# upgrade, and those of the old lines that get a warning. The machine's own name is kafka1.
+UPGRADES = {
+    "own port and name": (
+        {"port": "9093", ADVERTISED_HOST: "k"},
+        {},
+        {},
+        {"port", ADVERTISED_HOST},
+    ),
+    "bound to an address": ({HOST: "10.0.0.1", "port": "9092"}, {}, {}, {HOST}),
+    "forwarded port": ({ADVERTISED_PORT: "443"}, {BOUND: ANY}, {}, {ADVERTISED_PORT}),
+    "own name instead of an address": (
+        {ADVERTISED_HOST: "kafka1"},
+        {BOUND: "PLAINTEXT://10.0.0.1:9092"},
+        {},
+        {ADVERTISED_HOST},
+    ),
+    "listens elsewhere": ({"port": "9093"}, {ADVERTISED: "PLAINTEXT://k:9093"}, {}, {"port"}),
+    "only listeners is added": ({ADVERTISED_HOST: "k"}, {}, {BOUND: ANY}, {ADVERTISED_HOST}),
+    "defaults": ({"port": "9092", ADVERTISED_HOST: "Kafka1", HOST: "0.0.0.0"}, {}, {}, set()),
+    "listeners wins": ({"port": "9093", HOST: "k"}, {BOUND: ANY}, {}, set()),
+    "advertised.listeners wins": ({ADVERTISED_HOST: "k"}, PLAIN, {}, set()),
+    "both are added": ({"port": "9093", ADVERTISED_HOST: "k"}, {}, PLAIN, set()),
+    "listeners has the address": ({HOST: "k"}, {}, {BOUND: "PLAINTEXT://k:9092"}, set()),
+}
+
+
+@pytest.mark.parametrize("case", UPGRADES)
+@pytest.mark.parametrize("are_old_lines_kept", [True, False])
+def test_upgrade_from_kafka_2_warns_only_if_the_address_changes(case, are_old_lines_kept):
+    old_lines, other_lines, added, risky = UPGRADES[case]
+    unknown = frozenset(old_lines if are_old_lines_kept else ())
+    upcoming = NextSettings(other_lines | added, unknown=unknown, machine_name="kafka1")
+
+    changes = compare(RunningSettings(old_lines | other_lines), upcoming, is_upgrade=True)
+
+    assert {change.name for change in changes if change.is_risky} == risky
+
+
+def test_upgrade_within_kafka_2_keeps_the_old_address_lines():
+    file = {"port": "9093", ADVERTISED_HOST: "k"}
+    upcoming = NextSettings(file, definitions=dict.fromkeys(file, Definition("STRING")))
+
+    assert compare(RunningSettings(file), upcoming, is_upgrade=True) == []

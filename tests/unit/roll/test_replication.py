@@ -1,0 +1,225 @@
+"""What a roll says about a running broker that has no metadata, is isolated, or is in no ISR."""
+
+from dataclasses import replace
+
+import pytest
+
+from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryUnavailable
+from kafka_rolling_restart.roll.preflight import check_dry_run
+from tests.simulation.background_load import BackgroundPartition
+from tests.simulation.cli_world import CliWorld
+from tests.simulation.clock import FOREVER
+from tests.simulation.lock import HOLDER
+from tests.simulation.schedule import ZOOKEEPER, BrokerBehaviour, Schedule, Signal
+from tests.simulation.world import World
+from tests.support.worlds.file_world import UPGRADE, FileWorld, was_restarted
+from tests.support.worlds.single_restart import raising
+
+ACCEPT = "--accept-out-of-sync"
+DELETE_CONTROLLER = "`zookeeper-shell.sh zk:2181 delete /controller`"
+DO_NOT_STOP = "DO NOT STOP broker 1"
+NO_ISR = "Broker 1 is running, but is in no ISR"
+PIN = "inter.broker.protocol.version"
+SHORT_RUN = ("--check-count=2", "--unhealthy-time-limit=100")
+HEALTHY = BrokerBehaviour()
+STUCK = BrokerBehaviour(catch_up_s=FOREVER)
+
+
+def zookeeper_world(first=HEALTHY, **schedule):
+    brokers = (first, HEALTHY, HEALTHY)
+    return World(Schedule(brokers=brokers, has_usable_listener=True, **schedule))
+
+
+def dry_run_refusal(world, *arguments):
+    world.arguments = ("--dry-run", *arguments)
+    with pytest.raises(Refused) as refusal:
+        check_dry_run(world.make_roll(), lock_holder="")
+    return str(refusal.value)
+
+
+# A broker without metadata
+
+
+def world_with_resigned_controller(**schedule):
+    """Return a cluster whose ISRs and metrics look healthy after each restart."""
+    world = zookeeper_world(**schedule)
+    client = world.registry._kafka.client
+    client.has_metadata = lambda address, _timeout: not was_restarted(client._node_at(address))
+    return world
+
+
+def test_broker_without_metadata_holds_this_run_and_a_later_one():
+    world = world_with_resigned_controller()
+
+    assert world.run_quietly()[0] == ExitStatus.ENDED_EARLY
+    (warning,) = (line for line in world.console.errors if "WARNING" in line)
+    assert "for 3" in warning  # seconds, and not only at the time limit
+    for message in (warning, world.ending.message, world.run_expecting(ExitStatus.REFUSED)):
+        assert "broker 1 has no metadata: the controller (broker 2)" in message
+        assert message.count(DELETE_CONTROLLER) == 1
+    assert world.stopped_ids == [1]
+
+
+def test_interrupted_run_also_says_how_to_restore_the_metadata():
+    world = world_with_resigned_controller(signals=(Signal(after_stop=1, delay_s=50),))
+
+    world.run()
+
+    assert world.ending.code == "interrupted"
+    assert DELETE_CONTROLLER in world.ending.message
+
+
+def test_delay_before_the_first_metadata_is_silent():
+    world = zookeeper_world(BrokerBehaviour(metadata_delay_s=10))
+
+    assert world.run().exit_code == 0
+    assert "no metadata" not in world.output
+
+
+def test_broker_in_no_isr_that_has_no_metadata_may_deny_the_controller():
+    world = zookeeper_world(BrokerBehaviour(metadata_delay_s=FOREVER))
+
+    message = world.run_expecting(ExitStatus.ENDED_EARLY)
+
+    assert NO_ISR in message
+    assert "super.users" in message
+    assert world.ending.commands == ("resume 1,2,3",)
+
+
+# A broker in no ISR
+
+
+def test_resume_command_restarts_a_broker_in_no_isr_again():
+    world = CliWorld(Schedule(brokers=(STUCK, HEALTHY, HEALTHY)))
+
+    assert world.run_cli(*SHORT_RUN, "--broker-ids=1,2,3").exit_code == ExitStatus.ENDED_EARLY
+    assert NO_ISR in world.ending.message
+    assert PIN not in world.ending.message
+    assert "--broker-ids 1,2,3" in world.ending.commands[0]
+    assert world.roll.pace.stalled_at is not None  # or --started-before would skip that broker
+
+    world.run_cli(*SHORT_RUN, "--broker-ids=2,3")
+    for message in (world.ending.message, dry_run_refusal(world, "--broker-ids=2,3")):
+        assert NO_ISR in message
+        assert "--broker-ids 1, without --started-before" in message
+        assert ACCEPT not in message
+    assert world.stopped_ids == [1]
+
+
+def test_single_lagging_partition_may_still_be_accepted():
+    world = CliWorld(Schedule(brokers=(HEALTHY,) * 3))
+    world.background.at = lambda _moment: [BackgroundPartition("t", (1, 2, 3), out_of_sync=(1,))]
+
+    assert ACCEPT in dry_run_refusal(world, "--broker-ids=2")
+
+
+@pytest.mark.parametrize(
+    ("old_protocol", "new_protocol", "new_version", "advice"),
+    [
+        ("2.8-IV1", "3.9-IV0", "3.9.1", f"Set {PIN}=2.8 until"),
+        ("2.8-IV1", "2.8", "3.9.1", ""),
+        ("", "", "3.9.1", f"Set {PIN} to the old version"),  # without the DescribeConfigs ACL
+        ("", "", "2.8.2", ""),
+    ],
+)
+def test_pin_is_named_if_the_protocols_may_differ(old_protocol, new_protocol, new_version, advice):
+    class UpgradeWorld(FileWorld):
+        def make_roll(self):
+            for server in self.servers:
+                server.version = "2.8.2"
+            return super().make_roll()
+
+        def on_task_finished(self, server, task):
+            server.version = new_version
+
+    world = UpgradeWorld(
+        {PIN: old_protocol},
+        {PIN: new_protocol},
+        brokers=(STUCK, HEALTHY, HEALTHY),
+        registry=ZOOKEEPER,
+        has_usable_listener=True,
+        uses_exporters=True,
+        post_stop=UPGRADE,
+    )
+
+    message = world.run_expecting(ExitStatus.ENDED_EARLY)
+
+    assert NO_ISR in message
+    assert advice in message
+    assert (f"Set {PIN}" in message) is bool(advice)
+
+
+# An isolated broker
+
+
+def isolating_world(seconds=FOREVER, **schedule):
+    """Return a cluster in which broker 1 is alone in an ISR from 20 s after its restart."""
+    world = CliWorld(Schedule(brokers=(HEALTHY,) * 3, **schedule))
+    world.is_quiet = True
+    server = world.servers[0]
+
+    def partitions(moment):
+        is_isolated = was_restarted(server) and 0 < moment - server.jvm.started_at - 20 < seconds
+        out_of_sync = (2, 3) if is_isolated else ()
+        return [BackgroundPartition("orders", (1, 2, 3), out_of_sync)]
+
+    world.background.at = partitions
+    return world
+
+
+def test_isolated_broker_is_named_in_this_run_and_in_later_ones():
+    world = isolating_world()
+
+    assert world.run_cli("--broker-ids=1,2").exit_code == ExitStatus.ENDED_EARLY
+    assert world.output.count(DO_NOT_STOP) == 2  # an urgent warning, and the last message
+    assert DO_NOT_STOP in world.ending.message
+
+    assert world.run_cli("--unhealthy-time-limit=5").exit_code == ExitStatus.REFUSED
+    for message in (world.ending.message, dry_run_refusal(world)):
+        assert message.count(DO_NOT_STOP) == 1
+        assert ACCEPT not in message
+    assert world.stopped_ids == [1]
+
+
+@pytest.mark.parametrize(("seconds", "count"), [(18, 0), (40, 1)])
+def test_followers_that_return_soon_after_a_pause_of_their_leader_get_no_warning(seconds, count):
+    world = isolating_world(seconds)
+
+    assert world.run_cli("--broker-ids=1").exit_code == 0
+    assert world.output.count(DO_NOT_STOP) == count
+
+
+def test_followers_that_are_catching_up_get_no_warning():
+    world = isolating_world(seconds=200)
+    partitions = world.background.at
+    world.background.at = lambda moment: [
+        replace(partition, lag=10**9 - round(moment * 10**4)) for partition in partitions(moment)
+    ]
+
+    assert world.run_cli("--broker-ids=1").exit_code == 0
+    assert DO_NOT_STOP not in world.output
+
+
+def test_interrupted_run_names_the_isolated_broker():
+    world = isolating_world(signals=(Signal(after_stop=1, delay_s=90),))
+
+    world.run_cli("--broker-ids=1,2")
+
+    assert world.ending.code == "interrupted"
+    assert world.ending.message.count(DO_NOT_STOP) == 1
+
+
+@pytest.mark.parametrize("step", ["lock_problem", "lock"])
+@pytest.mark.parametrize("is_isolated", [True, False])
+def test_lock_without_a_coordinator_names_the_isolated_broker(step, is_isolated):
+    world = isolating_world()
+    if is_isolated:
+        world.restart_by_hand(1)
+    lock = world.registry.lock
+    fail = raising(RegistryUnavailable("not ready", advice="Check the topic"))
+    setattr(world.registry, step, lambda holder=None: lock(holder) if holder is HOLDER else fail())
+
+    with pytest.raises(RegistryUnavailable) as failure:
+        world.run_cli()
+
+    assert failure.value.advice.startswith(DO_NOT_STOP if is_isolated else "Check the topic")

@@ -1,0 +1,73 @@
+"""Which broker the partitions blame when replicas are out of sync."""
+
+import pytest
+
+from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
+from kafka_rolling_restart.rules.health import judge_cluster
+from kafka_rolling_restart.rules.replication import find_isolated_brokers, find_outside_isr
+
+RUNNING = {1, 2, 3}
+
+
+def partition(replicas, isr, number=0):
+    return Partition("t", number, replicas, isr, leader=isr[0])
+
+
+ALONE = partition((1, 2, 3), isr=(1,))
+
+
+@pytest.mark.parametrize(
+    ("fields", "running", "recovering", "isolated"),
+    [
+        ({"under_replicated": (ALONE,)}, RUNNING, (), {1}),
+        ({"under_replicated": (ALONE,)}, RUNNING, (1,), {1}),
+        ({"under_replicated": (ALONE,)}, RUNNING, (2,), set()),
+        ({"under_replicated": (ALONE,)}, {1, 2}, (), set()),
+        ({"under_replicated": (ALONE,)}, {2, 3}, (), set()),
+        ({"under_replicated": (partition((1, 2), (1,)),)}, RUNNING, (), set()),
+        (
+            {"under_replicated": (partition((1, 2), (1,)), partition((1, 3), (1,), number=1))},
+            RUNNING,
+            (),
+            {1},
+        ),
+        ({"under_replicated": (partition((1, 2, 3, 4), (1, 4)),)}, {*RUNNING, 4}, (), set()),
+        ({"in_grace": (ALONE,), "ignored": (ALONE,)}, RUNNING, (), {1}),
+        ({"ignored": (ALONE,)}, RUNNING, (), set()),  # the operator has accepted it
+    ],
+)
+def test_broker_is_isolated_if_two_running_brokers_do_not_follow_it(
+    fields, running, recovering, isolated
+):
+    assert find_isolated_brokers(ClusterState(0, 0, **fields), running, recovering) == isolated
+
+
+@pytest.mark.parametrize(
+    ("field", "running", "outside"),
+    [
+        ("under_replicated", RUNNING, {3}),
+        ("under_replicated", {1, 2}, set()),
+        ("ignored", RUNNING, set()),
+    ],
+)
+def test_broker_outside_the_isrs_is_blamed_only_if_it_runs_and_is_awaited(field, running, outside):
+    lagging = {field: (partition((1, 2, 3), isr=(1, 2)),)}
+    state = ClusterState(0, 0, outside_isr=frozenset([3]), **lagging)
+
+    assert find_outside_isr(state, running) == outside
+
+
+@pytest.mark.parametrize("outside_isr", [(), (3,)])
+def test_unstable_broker_is_not_to_be_accepted_while_it_is_in_no_isr(outside_isr):
+    state = ClusterState(
+        0,
+        0,
+        sources=(1,),
+        under_replicated=(partition((1, 2, 3), isr=(1, 2)),),
+        unstable=frozenset([3]),
+        outside_isr=frozenset(outside_isr),
+    )
+
+    (reason,) = judge_cluster({}, {}, state)
+
+    assert ("--accept-out-of-sync" in reason.text) is not bool(outside_isr)
