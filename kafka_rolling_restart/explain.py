@@ -130,7 +130,7 @@ def explain_exit_code(word: str) -> str:
         meaning = f"The run was killed by signal {signal}, so a broker may be DOWN."
     if not meaning:
         return ""
-    text = textwrap.fill(f"exit code {exit_code}: {meaning}", 80)
+    text = _wrap(f"exit code {exit_code}: {meaning}")
     if was_killed or exit_code in (ExitStatus.DEFECT, ExitStatus.BROKER_DOWN):
         text += f"\n\n{_runbook()}"
     return f"{text}\n"
@@ -140,9 +140,14 @@ def _runbook() -> str:
     """Return the numbered steps of the page's section on exit code 5."""
     section = _page().partition("After exit code 5\n")[2].partition("\nMessage codes\n")[0]
     steps = re.findall(r"^\d\. .*(?:\n   .*)*", section, re.MULTILINE)
-    return "\n".join(
-        textwrap.fill(" ".join(step.split()), 80, break_on_hyphens=False, subsequent_indent="   ")
-        for step in steps
+    return "\n".join(_wrap(" ".join(step.split()), indent=3) for step in steps)
+
+
+def _wrap(text: str, indent: int = 0) -> str:
+    """Wrap a paragraph only at spaces, so that its codes and options can be copied. ``indent``
+    applies to all lines after the first."""
+    return textwrap.fill(
+        text, 80, subsequent_indent=" " * indent, break_on_hyphens=False, break_long_words=False
     )
 
 
@@ -163,8 +168,7 @@ def _plain(code: str) -> str:
 def explained(entry: Entry) -> str:
     paragraphs = [f"{entry.code}: {entry.title}"]
     for text in (f"What it means: {entry.means}", f"What to check: {entry.look}"):
-        filled = textwrap.fill(text, 80, break_on_hyphens=False, subsequent_indent=" " * 4)
-        paragraphs.append(filled)
+        paragraphs.append(_wrap(text, indent=4))
     if entry.commands:
         paragraphs.append("\n    ".join(["What to run:", *entry.commands]))
     return "\n\n".join(paragraphs) + "\n"

@@ -6,7 +6,10 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
+import pytest
+
 import kafka_rolling_restart
+from kafka_rolling_restart.cli.arguments import parse
 from kafka_rolling_restart.explain import (
     RETIRED,
     ROW,
@@ -148,6 +151,22 @@ def test_explain_5_prints_the_steps_of_the_guide() -> None:
 
     assert guide_steps
     assert printed_steps.split() == guide_steps.replace("``", "`").split()
+
+
+def test_explain_and_help_break_no_word_at_a_hyphen(capsys: pytest.CaptureFixture[str]) -> None:
+    """A code or an option that is split across two lines cannot be copied."""
+    exit_codes = [str(number) for number in range(256) if explain_exit_code(str(number))]
+    topics = [*exit_codes, *RETIRED, *(entry.code for entry in CATALOGUE)]
+    command_lines = [["--help"], ["--help-all"], ["--explain"]]
+    command_lines += [["--explain", topic] for topic in topics]
+
+    for arguments in command_lines:
+        with pytest.raises(SystemExit, match="0"):
+            parse(arguments)
+        text = capsys.readouterr().out
+        # This command's pattern is a prefix of process names, and really ends with a hyphen.
+        text = text.replace("pgrep -af kafka-rolling-restart-\n", "\n")
+        assert re.findall(r"\S+-$", text, re.MULTILINE) == [], arguments
 
 
 def exits_with_code_5(node: ast.AST) -> bool:
