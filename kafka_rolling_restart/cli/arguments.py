@@ -11,13 +11,13 @@ from kafka_rolling_restart.cli import health_options
 from kafka_rolling_restart.cli.options import (
     NAME,
     NAME_THE_CLUSTER,
-    PATH_OPTION,
     WRONG_USAGE,
     answer,
     make_parser,
 )
 from kafka_rolling_restart.errors import UsageError
-from kafka_rolling_restart.settings.access import HOST, JMXPROXY, NONE
+from kafka_rolling_restart.settings.access import HOST
+from kafka_rolling_restart.settings.metrics_sources import JMXPROXY, METRICS_SOURCES, NONE
 from kafka_rolling_restart.settings.run import ALL, BROKERS, ID, ClusterConfig
 
 CLUSTER = ("cluster_type", "bootstrap_server", "zookeeper")
@@ -31,11 +31,11 @@ EXCLUSIVE = (
     *(
         (way, f"{source}_host")
         for way in ("over_ssh", "metrics_over_ssh")
-        for source in PATH_OPTION
+        for source in METRICS_SOURCES
     ),
 )
 NEEDED_WITH = {  # each option requires the one that it maps to
-    **{f"{source}_key": f"{source}_cert" for source in (*PATH_OPTION, "zookeeper")},
+    **{f"{source}_key": f"{source}_cert" for source in (*METRICS_SOURCES, "zookeeper")},
     "zookeeper_auth": "zookeeper_user",
 }
 FOR_ANY_SOURCE = ("metrics_over_ssh", "controller_metrics_port", "allow_cached_metrics")
@@ -113,7 +113,8 @@ def _source_problems(options: argparse.Namespace) -> Iterator[str]:
         yield f"{both} belong to different metrics sources: use the options of only one"
     if options.metrics == NONE and (useless := _given(options, FOR_ANY_SOURCE)):
         yield f"{useless[0]} conflicts with --metrics none: remove one of them"
-    for source, path in PATH_OPTION.items():
+    for source, definition in METRICS_SOURCES.items():
+        path = definition.path_option
         files = _given(options, [f"{source}_{part}" for part in ("ca", "cert", "key")])
         if files and getattr(options, f"{source}_scheme") != "https":
             yield f"{files[0]} requires https: add --{source}-scheme https"
@@ -123,7 +124,7 @@ def _source_problems(options: argparse.Namespace) -> Iterator[str]:
 
 def _source_by_option(options: argparse.Namespace) -> dict[str, str]:
     """Map each given option that is specific to a metrics source to that source."""
-    source_by_prefix = {source: source for source in PATH_OPTION}
+    source_by_prefix = {source: source for source in METRICS_SOURCES}
     source_by_prefix["jmx"] = JMXPROXY
     sources = {}
     for name in sorted(action.dest for action, _ in options.typed):

@@ -28,7 +28,7 @@ from kafka_rolling_restart.output import health
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.writer import STDERR, STDOUT
 from kafka_rolling_restart.roll.findings import suggest_listener
-from kafka_rolling_restart.settings.access import NONE
+from kafka_rolling_restart.settings.metrics_sources import NONE
 
 # Short, because a broker whose host has just died is still a member, but never responds.
 LISTENER_TIMEOUT_S = 3.0

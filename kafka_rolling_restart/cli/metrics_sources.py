@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from importlib import import_module
 from typing import TYPE_CHECKING
 
 from kafka_rolling_restart.cli.setup import Setup
@@ -15,7 +16,8 @@ from kafka_rolling_restart.metrics.base import MetricsSource, NoMetrics, read_al
 from kafka_rolling_restart.metrics.names import metrics_to_read
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.roll.plan import cap_max_unavailable
-from kafka_rolling_restart.settings.access import JMXPROXY, JOLOKIA, NONE, MetricsAccess
+from kafka_rolling_restart.settings.access import MetricsAccess
+from kafka_rolling_restart.settings.metrics_sources import METRICS_SOURCES, NONE
 
 if TYPE_CHECKING:
     from kafka_rolling_restart.hosts.ssh.client import SshHost
@@ -24,18 +26,11 @@ if TYPE_CHECKING:
 
 def source_class(name: str) -> type[HttpMetrics]:
     """Return the class of a metrics source. Only its own libraries are loaded, because monitoring
-    may run --health every minute."""
-    if name == JMXPROXY:
-        from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
-
-        return JmxProxy
-    if name == JOLOKIA:
-        from kafka_rolling_restart.metrics.jolokia import Jolokia
-
-        return Jolokia
-    from kafka_rolling_restart.metrics.prometheus import Prometheus
-
-    return Prometheus
+    may run --health every minute. Raises `KeyError` for an unknown source."""
+    definition = METRICS_SOURCES[name]
+    module = import_module(f"kafka_rolling_restart.metrics.{name}")
+    source: type[HttpMetrics] = getattr(module, definition.class_name)
+    return source
 
 
 def watch_of(

@@ -17,7 +17,7 @@ from kafka_rolling_restart import __version__, task
 from kafka_rolling_restart.cli import arguments, cluster_options, config_files
 from kafka_rolling_restart.cli.client_properties import read_client_properties
 from kafka_rolling_restart.cli.cluster_options import FileOptions
-from kafka_rolling_restart.cli.options import PATH_OPTION, WAIT, WRONG_USAGE
+from kafka_rolling_restart.cli.options import WAIT, WRONG_USAGE
 from kafka_rolling_restart.cli.resume import call_of, resume_line
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError, Warn
@@ -35,13 +35,13 @@ from kafka_rolling_restart.roll.batch.tasks import add_host_commands
 from kafka_rolling_restart.settings.access import (
     DIGEST,
     HOST,
-    NONE,
     SASL,
     KafkaAccess,
     Login,
     MetricsAccess,
     ZooKeeperAccess,
 )
+from kafka_rolling_restart.settings.metrics_sources import METRICS_SOURCES, NONE
 from kafka_rolling_restart.settings.paths import expanded
 from kafka_rolling_restart.settings.run import (
     AvailabilityRule,
@@ -61,7 +61,7 @@ LONGEST_UNTIL = timedelta(hours=20)
 KAFKA_TIMEOUT_S = 10.0  # for each Kafka request
 ZOOKEEPER_TIMEOUT_S = 10.0
 # with these, even a health check may log in to the hosts
-NEED_SSH = ("over_ssh", "metrics_over_ssh", *(f"{name}_user" for name in (*PATH_OPTION, "jmx")))
+NEED_SSH = ("over_ssh", "metrics_over_ssh", *(f"{name}_user" for name in (*METRICS_SOURCES, "jmx")))
 
 
 @dataclass(frozen=True)
@@ -332,7 +332,7 @@ def _metrics_access(options: argparse.Namespace, secrets: Secrets, source: str) 
     files = source_option("ca"), source_option("cert"), source_option("key")
     access = MetricsAccess(
         port=source_option("port"),
-        prefix=source_option(PATH_OPTION[source]),
+        prefix=source_option(METRICS_SOURCES[source].path_option),
         timeout=options.metrics_timeout,
         host=source_option("host"),
         tls=load_tls(f"--{source}", *files, secrets)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import quote, urlsplit
 
+from kafka_rolling_restart.settings.metrics_sources import JMXPROXY
 from kafka_rolling_restart.settings.secret import Secret, first_word
 from kafka_rolling_restart.settings.tls import Tls
 
@@ -13,8 +14,6 @@ HOST = "{host}"
 DIGEST, SASL = "digest", "sasl"
 PLAINTEXT = "PLAINTEXT"
 KERBEROS, OAUTH = "GSSAPI", "OAUTHBEARER"
-JMXPROXY, JOLOKIA, PROMETHEUS, NONE = "jmxproxy", "jolokia", "prometheus", "none"
-SOURCES = (JMXPROXY, JOLOKIA, PROMETHEUS, NONE)
 # the metrics whose names in the Prometheus exporter can be given (--prometheus-name)
 STATE, UNDER_REPLICATED = "state", "under-replicated"
 OFFLINE, CONTROLLERS = "offline", "controllers"
@@ -56,7 +55,7 @@ class MetricsAccess:
     over_ssh: bool = False  # the port is reached from the broker's own host, through SSH
     names: tuple[MetricName, ...] = ()  # for the Prometheus exporter
     controller_port: int | None = None  # if dedicated controllers have another port
-    source: str = JMXPROXY  # one of `SOURCES`
+    source: str = JMXPROXY  # a key of `METRICS_SOURCES`, or `NONE`
 
     @property
     def logs_in(self) -> bool:

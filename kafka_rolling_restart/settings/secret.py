@@ -7,12 +7,22 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from kafka_rolling_restart.errors import UsageError
+from kafka_rolling_restart.settings.metrics_sources import METRICS_SOURCES
 
 PREFIX = "KAFKA_ROLLING_RESTART_"
 SSH_PASSWORD, SUDO_PASSWORD, KEY_PASSPHRASE = "SSH_PASSWORD", "SUDO_PASSWORD", "KEY_PASSPHRASE"
-SOURCES = "JMXPROXY|JMX|JOLOKIA|PROMETHEUS|ZOOKEEPER"
-# a task may have other variables with this prefix
-VARIABLES = re.compile(rf"{PREFIX}((SSH|SUDO|{SOURCES})_PASSWORD|(({SOURCES})_)?{KEY_PASSPHRASE})")
+SERVICES = (*METRICS_SOURCES, "jmx", "zookeeper")  # each has its own credentials
+# Only these variables are ours: a task may have others with the same prefix.
+VARIABLES = frozenset(
+    PREFIX + name
+    for name in (
+        SSH_PASSWORD,
+        SUDO_PASSWORD,
+        KEY_PASSPHRASE,
+        *(f"{service.upper()}_PASSWORD" for service in SERVICES),
+        *(f"{service.upper()}_{KEY_PASSPHRASE}" for service in SERVICES),
+    )
+)
 FIRST_HOST_TIMEOUT_S = 15.0  # to accept or reject a password, before other hosts get it
 
 
@@ -74,7 +84,7 @@ class Secrets:
     not inherit them. ``ask`` prompts without an echo; it is None if there is no terminal."""
 
     def __init__(self, environ: MutableMapping[str, str], ask: Callable[[str], str] | None) -> None:
-        names = [name for name in environ if VARIABLES.fullmatch(name)]
+        names = [name for name in environ if name in VARIABLES]
         self._environ = {name: environ.pop(name) for name in names}
         self._ask = ask
 

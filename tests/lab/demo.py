@@ -13,7 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 from types import FrameType
 
-from kafka_rolling_restart.settings.access import PROMETHEUS, SOURCES
+from kafka_rolling_restart.settings.metrics_sources import METRICS_SOURCES, NONE, PROMETHEUS
 
 from .base import TOPIC, BaseLab
 from .command import command_line
@@ -36,7 +36,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/demo", description=__doc__)
     parser.add_argument("--zookeeper", action="store_true", help="a cluster with ZooKeeper")
     parser.add_argument("--kraft", action="store_true", help="a cluster without it (the default)")
-    parser.add_argument("--metrics", choices=SOURCES, help="where the tool reads metrics")
+    parser.add_argument(
+        "--metrics", choices=[*METRICS_SOURCES, NONE], help="where the tool reads metrics"
+    )
     options = parser.parse_args()
     if problem := missing():
         print(problem, file=sys.stderr)
