@@ -307,18 +307,21 @@ class Commands:
         return self.stop is not None and not self.stop.has_ended()
 
     def has_survived_stop(self, evidence: RestartEvidence) -> bool:
-        """Return whether the stop command can no longer end the process that runs now.
+        """Return whether the node's current process is safe from the stop command.
 
-        It cannot end a process that was born after its end. One that was born before must still run
-        `Limits.grace` after it.
+        No process is safe until that command has ended. A process that started afterwards is safe
+        at once. Any other process may have received the command's signal and be about to exit, so
+        it must still respond `Limits.grace` after the command ended.
         """
         if self.stop_may_run() or self.stop_ended_at is None:
             return False
-        was_there = born_before(evidence.reading, self.stop_ended_at)
-        if self.was_gone_after_stop and not was_there:
+        predates_end_of_stop = born_before(evidence.reading, self.stop_ended_at)
+        started_after_stop = self.was_gone_after_stop and not predates_end_of_stop
+        if started_after_stop:
             return True
-        since_end = evidence.reading.asked_at - self.stop_ended_at
-        return evidence.answers and since_end >= self._limits.grace
+        seconds_since_stop = evidence.reading.asked_at - self.stop_ended_at
+        is_grace_over = seconds_since_stop >= self._limits.grace
+        return evidence.answers and is_grace_over
 
     def are_starts_done(self) -> bool:
         """Return whether no start command can end the node any more: some do that when they give up

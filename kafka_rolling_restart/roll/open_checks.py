@@ -1,9 +1,12 @@
-"""Continue the checks of restarted brokers (`rejoin.py`) during the wait for health.
+"""Finish verifying the settings and data of restarted brokers while the run waits for health.
 
-An empty broker may become the leader of its partitions minutes after it is back, and only then
-reports their offsets. The run does not request an election for that, because clients would then
-write to the empty partitions. The wait for health limits the time until the broker leads, and
-`OFFSETS_WAIT_S` the time that it then has to respond.
+`rejoin.py` begins these checks, and a check stays open until the broker has responded. That can
+take minutes, because a broker reports a partition's offsets only as its leader, and a broker that
+came back empty may be elected late. The run does not request an election to speed this up, because
+clients would then write to the empty partitions.
+
+Two time limits apply. The broker must become the leader within the time limit of the wait for
+health. Once the cluster is healthy, the broker has another `OFFSETS_WAIT_S` to respond.
 """
 
 from dataclasses import replace

@@ -4,7 +4,6 @@ import binascii
 import re
 from base64 import b64decode
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
 
@@ -54,24 +53,37 @@ def parse_listeners(pairs: Pairs, settings: NextSettings, started_ms: int) -> li
 
 
 def needs_served(listener: TlsListener, now: float, is_edited: bool = False) -> bool:
-    """Return whether it matters what a listener presents today: after a store has changed, and if
-    the next start would fail its handshakes, or present a certificate that is not valid.
-    ``is_edited``: the properties file has changed, and may have another key store."""
-    if listener.address is None or listener.served or listener.excuse:
+    """Return whether to read the certificate that a running listener serves.
+
+    That takes a handshake, so it is done only if the restart may change the certificate, or if the
+    next start has a fault that the listener may already have. ``is_edited`` says that the
+    properties file has changed since the node started.
+    """
+    is_already_checked = bool(listener.served or listener.excuse)
+    if listener.address is None or is_already_checked:
         return False
-    if listener.is_for_quorum and is_edited:
+    stores = (listener.key_store, listener.trust_store)
+    has_changed_store = any(store.is_newer for store in stores if store is not None)
+    # An edited file may name another key store, whose certificate may not cover a voter's address.
+    may_have_new_voter_certificate = listener.is_for_quorum and is_edited
+    if has_changed_store or may_have_new_voter_certificate:
         return True
-    stores = [store for store in (listener.key_store, listener.trust_store) if store is not None]
-    if listener.handshake_failure or any(store.is_newer for store in stores):
-        return True
-    if listener.key_store is None or not listener.key_store.certificates:
+    will_fail_handshakes = bool(listener.handshake_failure)
+    return will_fail_handshakes or _has_invalid_certificate(listener.key_store, now)
+
+
+def _has_invalid_certificate(key_store: Store | None, now: float) -> bool:
+    """Return whether a key store's own certificate has expired or is not valid yet. Return False if
+    it cannot be parsed."""
+    if key_store is None or not key_store.certificates:
         return False
-    with suppress(ValueError, x509.InvalidVersion):
-        own = x509.load_der_x509_certificate(listener.key_store.certificates[0])
-        return (
-            not own.not_valid_before_utc.timestamp() <= now <= own.not_valid_after_utc.timestamp()
-        )
-    return False
+    try:
+        certificate = x509.load_der_x509_certificate(key_store.certificates[0])
+        valid_from = certificate.not_valid_before_utc.timestamp()
+        valid_until = certificate.not_valid_after_utc.timestamp()
+    except (ValueError, x509.InvalidVersion):
+        return False
+    return not valid_from <= now <= valid_until
 
 
 def with_served(listener: TlsListener, pairs: Pairs) -> TlsListener:

@@ -150,9 +150,12 @@ def _wait_for_controlled_shutdowns(roll: Roll, broker: Broker) -> None:
             if process.presence is not Presence.UNKNOWN:
                 member = roll.registry.observe([node.id], MEMBERSHIP_TIMEOUT_S)[node.id]
                 if member.presence is not Presence.UNKNOWN:
-                    # it has left, and will exit: Java 8 does not show that
-                    return member.is_absent and process.presence is Presence.PRESENT
-        return roll.clock.now() - began < UNRESPONSIVE_TIMEOUT_S  # it may answer in a moment
+                    # An old Java 8 does not name its threads, so the host may not see a shutdown.
+                    # A node that has left the cluster but still runs is treated as stopping.
+                    is_running = process.presence is Presence.PRESENT
+                    return member.is_absent and is_running
+        # The node's state is unknown, so give its host and the registry some time to respond.
+        return roll.clock.now() - began < UNRESPONSIVE_TIMEOUT_S
 
     neighbours = roll.other_nodes_on_same_hosts([broker])
     others = [node for node in neighbours if node not in roll.restarting]
