@@ -49,7 +49,7 @@ def test_monthly_patching_is_silent_and_needs_only_its_sudoers_line(fleet: Fleet
                 temporarily_edited(system.root / "etc/sudoers.d/ops", lambda _text: sudoers)
             )
         port_monitor = stack.enter_context(fleet.port_monitor())
-        result = run_and_boot_hosts(fleet, cron_job("patch-host"))
+        result = run_and_boot_hosts(fleet, cron_job("patch-cluster"))
 
     assert result.exit_code == 0, result.output
     assert result.output.strip() == ""

@@ -39,6 +39,7 @@ def run_job(tmp_path):
     for name, script in {"kafka-rolling-restart": TOOL, "logger": LOGGER}.items():
         (programs / name).write_text(script)
         (programs / name).chmod(0o700)
+    manual.install_cron_scripts(tmp_path)
 
     def run(job, exit_code=0, code="done", dry_run_exit_code=0):
         report = ReportFile("kafka-roll.json", sample_run(), ignore)
@@ -79,11 +80,11 @@ def test_job_continues_after_a_closed_window_or_a_success(job, run_job):
 
 
 def test_failed_dry_run_cancels_the_monthly_roll(run_job):
-    assert run_job(manual.cron_job("patch-host"), dry_run_exit_code=3) == []
+    assert run_job(manual.cron_job("patch-cluster"), dry_run_exit_code=3) == []
 
 
 def test_job_pages_if_a_broker_may_be_down(run_job):
-    job = manual.cron_job("logger")
+    job = manual.cron_job("roll-and-page")
     exit_codes = (0, 1, 2, 3, 4, 5, 6, 130, 137)
 
     paging = [exit_code for exit_code in exit_codes if "paged" in run_job(job, exit_code, "other")]
@@ -95,4 +96,14 @@ def test_job_pages_if_a_broker_may_be_down(run_job):
     ("exit_code", "code"), [(4, "clients-stalled"), (3, "clients-stalled"), (4, FAILED_AGAIN)]
 )
 def test_job_pages_for_a_lockout_or_a_crash(exit_code, code, run_job):
-    assert run_job(manual.cron_job("logger"), exit_code, code) == ["rolled", "paged"]
+    assert run_job(manual.cron_job("roll-and-page"), exit_code, code) == ["rolled", "paged"]
+
+
+def test_job_does_not_page_after_a_success_whatever_the_report_says(run_job):
+    assert run_job(manual.cron_job("roll-and-page"), 0, "clients-stalled") == ["rolled"]
+
+
+@each_job
+def test_job_has_no_percent_sign(job):
+    """Cron ends the command at a percent sign, which the shell in these tests would not show."""
+    assert "%" not in job

@@ -133,9 +133,10 @@ def test_the_nagios_wrapper_translates_exit_codes(
 
 def command_lines() -> list[str]:
     """Return the documented command lines, with a cluster filled in where they have "..."."""
-    logical_lines = "\n".join(literal_lines()).replace("\\\n", "").splitlines()
-    commands = [command for line in logical_lines for command in re.split(r" && (?=~/)", line)]
-    lines = [line for line in commands if re.search(r"kafka-rolling-restart -", line)]
+    text = "\n".join(literal_lines()).replace("\\\n", "")
+    # An argument in quotes may have several lines, if it begins with a line break.
+    logical_lines = re.findall(r"(?: '\n[^']*'|.)+", text)
+    lines = [line for line in logical_lines if re.search(r"kafka-rolling-restart -", line)]
     lines = [line.replace("{{ broker_id }}", "1") for line in lines]
     cluster = "--bootstrap-server kafka1:9092"
     return [re.sub(r"(--bootstrap-server )?\.\.\.", cluster, line) for line in lines]
@@ -144,11 +145,22 @@ def command_lines() -> list[str]:
 @pytest.mark.parametrize("line", command_lines())
 def test_every_documented_command_line_parses(line: str) -> None:
     after_program = line.partition("kafka-rolling-restart -")[2]
-    arguments = re.split(r" \|\| | > |; }$", after_program)[0]  # drop the shell's part
+    arguments = re.split(r" \|\| | > ", after_program)[0]  # drop the shell's part
     try:
         parse(shlex.split(f"-{arguments}"))
     except SystemExit as error:
         assert error.code == 0  # --help and --explain exit during parsing
+
+
+def test_no_command_line_is_too_long_to_review() -> None:
+    """Write a longer command as a script, with one step per line."""
+    # This also covers the blocks in lists and directives, which `literal_lines` leaves out.
+    block_pattern = r"^( *)(?=\S).*::.*\n((?:\n|\1 +\S.*\n)+)"
+    blocks = re.findall(block_pattern, manual.everything(), re.MULTILINE)
+    lines = {line.strip() for _indent, block in blocks for line in block.splitlines()}
+    assert lines >= {line.strip() for line in literal_lines()}
+
+    assert [line for line in lines if len(line) > 200] == []
 
 
 def test_every_documented_option_exists() -> None:

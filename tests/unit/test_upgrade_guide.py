@@ -5,16 +5,19 @@ tests/systemd/test_tarball.py runs them on a real broker, and covers the permiss
 
 import os
 import re
+import shlex
 import subprocess
 import tarfile
 
 import pytest
 
+from kafka_rolling_restart.cli.values import node_command
+from kafka_rolling_restart.hosts.privileges import Privileges
 from tests.support.readers.manual import page, recipe_block
 
 RELEASE = "kafka_2.13-4.4.0"
 PACKAGE_CHECK, TARBALL_CHECK = dict.fromkeys(
-    re.findall("--before-stop '(java .*)'", page("upgrade.rst"))
+    re.findall(r"--before-stop '(\s*java [^']*)'", page("upgrade.rst"))
 )
 UNPACK, COPY_PROPERTIES, CREATE_LOGS = recipe_block("tar -xzf", "upgrade.rst").splitlines()
 
@@ -51,6 +54,13 @@ class Host:
             timeout=10,
         )
 
+    def run_before_stop(self, argument):
+        """Run the value of --before-stop in the shell that the tool would pass to sudo."""
+        command = node_command(argument)
+        tasks = {"--before-stop": command}
+        privileges = Privileges(None, None, "stop", "start", tasks, None, is_controller=False)
+        return self.run(shlex.join(privileges.argv(command)))
+
     def prepare(self, *steps):
         for step in steps:
             self.run(step).check_returncode()
@@ -65,7 +75,7 @@ def test_prepared_host_needs_java_17(version, is_accepted, tmp_path):
     host.prepare(UNPACK, COPY_PROPERTIES, CREATE_LOGS)
 
     for check in (PACKAGE_CHECK, TARBALL_CHECK):
-        assert (host.run(check).returncode == 0) == is_accepted
+        assert (host.run_before_stop(check).returncode == 0) == is_accepted
 
 
 @pytest.mark.parametrize(
@@ -80,7 +90,7 @@ def test_tarball_check_names_the_step_that_was_missed(steps, cause, tmp_path):
     host = Host(tmp_path)
     host.prepare(*steps)
 
-    process = host.run(TARBALL_CHECK)
+    process = host.run_before_stop(TARBALL_CHECK)
 
     assert process.returncode != 0
     assert cause in process.stdout.splitlines()[-1]

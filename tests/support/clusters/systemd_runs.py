@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.lab.command import PROGRAM, BackgroundRun, CompletedRun, environment, run_printed_command
+from tests.support.readers.manual import install_cron_scripts
 from tests.systemd.fleet import QUICK_CHECKS, RUN_TIMEOUT, Fleet
 from tests.systemd.network import on_the_bridge
 
@@ -29,7 +30,7 @@ def launch(fleet: Fleet, *arguments: str) -> BackgroundRun:
 
 
 def install_for_cron(fleet: Fleet, check_count: int = 3) -> None:
-    """Put the tool and the cluster file where the manual's cron jobs expect them."""
+    """Put the tool, the scripts and the cluster file where the manual's cron jobs expect them."""
     cluster_file = fleet.home / ".kafka_discovery/main.yaml"
     cluster_file.parent.mkdir(exist_ok=True)
     cluster_file.write_text(CLUSTER_FILE.format(brokers=fleet.bootstrap, check_count=check_count))
@@ -37,6 +38,7 @@ def install_for_cron(fleet: Fleet, check_count: int = 3) -> None:
     tool.parent.mkdir(parents=True, exist_ok=True)
     tool.write_text(f'#!/bin/sh\nexec {shlex.join(PROGRAM)} "$@"\n')
     tool.chmod(0o755)
+    install_cron_scripts(fleet.home)
     (fleet.home / "kafka-roll.json").unlink(missing_ok=True)
 
 

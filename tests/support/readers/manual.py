@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from itertools import pairwise
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
@@ -66,3 +67,13 @@ def cron_job(phrase: str) -> str:
     """Return the command of the one crontab entry that contains these words."""
     (command,) = (command for command in cron_jobs() if phrase in command)
     return command
+
+
+def install_cron_scripts(home: Path) -> None:
+    """Save each script that a crontab entry calls, which is the block after that entry."""
+    for entry, script in pairwise(literal_blocks(everything())):
+        if match := re.fullmatch(r"(?:[\d*]+ +){5}~/(\S+)", entry[0]):
+            path = home / match[1]
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text("\n".join(script), encoding="utf-8")
+            path.chmod(0o755)
