@@ -41,8 +41,9 @@ pipx: --python
 apt-get: --allow-change-held-packages --allow-downgrades --download-only --with-new-pkgs
 node_exporter: --collector
 systemctl: --all
+journalctl: --since
 ansible-playbook: --limit
-docker and podman: --format --rm --stop-timeout --volumes
+docker and podman: --format --rm --stop-timeout --tail --volumes
 Kafka's own tools: --command-config
 kafka-acls.sh: --add --allow-principal --cluster --group --operation --topic --list --principal
 kafka-acls.sh: --remove --transactional-id
