@@ -87,15 +87,17 @@ def resume_line(
     ``pace`` is the remaining pace: the canary prompt is shown only once. If the window is over, the
     command gets a new one: as long as the old one, or until the same time of day.
 
-    After a lockout or a similar fault, the command also restarts brokers that this run has
-    restarted, because they need the corrected configuration. It keeps --if-newer, which then skips
-    those that do not.
+    After a lockout, the command also restarts brokers that this run has restarted, because they
+    need the corrected configuration. It keeps --if-newer, which then skips those that do not. A
+    broker that is known to be faulty must not be skipped, whichever file has the fix.
     """
     pace = pace or Pace()
     options: list[tuple[str, str | None]] = []
     typed_until = ""
     replaced = REPLACED
-    if pace.stalled_at is not None:
+    if pace.faulty_at is not None:
+        began = began and pace.faulty_at
+    elif pace.stalled_at is not None:
         replaced = REPLACED - {"if_newer"}
         began = began and pace.stalled_at
     for action, values in call.typed:

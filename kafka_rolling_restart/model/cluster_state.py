@@ -125,8 +125,8 @@ class ClusterState:
     unstable: frozenset[int] = frozenset()  # brokers that drop out too often for --isr-grace
     # brokers whose replicas are offline because, according to a source, the broker is not running
     unlisted: frozenset[int] = frozenset()
-    # Brokers that hold lagging or offline replicas, and are in the ISR of no partition that is
-    # online and has other replicas. They may be down.
+    # Brokers that hold lagging or offline replicas, and are an in-sync follower of no partition.
+    # They may be down.
     outside_isr: frozenset[int] = frozenset()
     without_metadata: frozenset[int] = frozenset()  # the controller has sent these brokers nothing
     new_controller_command: str = ""  # how an operator replaces ``leader``, if there is one

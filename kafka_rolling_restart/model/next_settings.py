@@ -39,8 +39,8 @@ class NextSettings:
     version: str = ""
     """The version of the installed Kafka."""
     machine_name: str = ""
-    """The host that Kafka advertises for a listener without one. It is only looked up if the file
-    has a line for the host that the installed Kafka ignores."""
+    """The host that Kafka advertises for a listener without one. It is only looked up if an
+    upgrade from Kafka 2 may make the broker advertise it."""
     is_edited: bool = True
     """Whether the properties file may have changed since the node's process started."""
     path: str = ""

@@ -144,6 +144,7 @@ class ZooKeeper:
                 data, stat = nodes[broker_id]
                 listeners[broker_id] = kafka_addresses(data, self._kafka.client.access.protocol)
                 self._kafka.first_metadata.registrations[broker_id] = stat.czxid
+        self._kafka.first_metadata.missing -= asked.keys() - nodes.keys()
         if self._listener is None:
             self._listener = self._choose_listener(listeners)
         for broker_id, own in listeners.items():

@@ -35,6 +35,8 @@ NO_METADATA_WARNING_S = 30.0  # a working controller sends the metadata within a
 ISOLATION_WARNING_S = 20.0  # followers rejoin sooner after a pause of their leader
 PROTOCOL = "inter.broker.protocol.version"
 
+Version = tuple[int, ...]
+
 
 class OutageWarnings:
     """The urgent warnings of one wait for health. Writes are failing in both of their cases."""
@@ -84,12 +86,21 @@ def _find_outside_isr(roll: Roll) -> frozenset[int]:
     return find_outside_isr(state, _running_ids(roll, state)) if state else frozenset()
 
 
-def describe_outage(roll: Roll, state: ClusterState | None) -> str:
-    """Return the steps for a broker that has no metadata or is isolated, or "" if there is none."""
+def describe_outage(roll: Roll, state: ClusterState | None, may_be_brief: bool = False) -> str:
+    """Return the steps for a broker that has no metadata or is isolated, or "" if there is none.
+    ``may_be_brief``: the run has not waited to see whether the followers return."""
     if advice := advise_on_metadata(state):
         return advice  # without a working controller, the ISRs mean nothing
     isolated = _find_isolated(roll, state)
-    return describe_isolation(roll, isolated) if isolated else ""
+    if not isolated:
+        return ""
+    steps = describe_isolation(roll, isolated)
+    if may_be_brief:
+        steps += (
+            ". Follow these steps only if the replicas stay out of the ISR for more than "
+            f"{ISOLATION_WARNING_S:g} s"
+        )
+    return steps
 
 
 def how_to_accept(roll: Roll, verdict: Verdict) -> str:
@@ -127,17 +138,18 @@ def describe_outside_isr(roll: Roll, on_lag: str = "") -> str:
 
 
 def _describe_protocol(roll: Roll, state: ClusterState, broker_id: int) -> str:
-    """Return the advice to pin the inter-broker protocol, or "" if that cannot be the cause."""
+    """Return the advice to pin the inter-broker protocol, or "" if that cannot be the cause. A
+    lower protocol is a downgrade, so it is advised only while some brokers run an older Kafka."""
     if roll.registry.is_kraft:
         return ""
-    own = _read_protocol(roll, [broker_id])
-    of_others = _read_protocol(roll, set(state.sources) - state.outside_isr)
-    if own and of_others:
-        if own == of_others:
+    own, _ = _read_protocols(roll, [broker_id])
+    of_others, newest_of_others = _read_protocols(roll, set(state.sources) - state.outside_isr)
+    if own and newest_of_others:
+        if own <= newest_of_others:
             return ""
         return (
-            f"Broker {broker_id} uses {PROTOCOL} {own}, and the others use {of_others}. Set "
-            f"{PROTOCOL}={of_others} until all brokers are upgraded"
+            f"Broker {broker_id} uses {PROTOCOL} {_dotted(own)}, which the others do not know. Set "
+            f"{PROTOCOL}={_dotted(of_others)} until all brokers are upgraded"
         )
     versions = {
         version
@@ -152,23 +164,33 @@ def _describe_protocol(roll: Roll, state: ClusterState, broker_id: int) -> str:
     )
 
 
-def _read_protocol(roll: Roll, ids: Collection[int]) -> str:
-    """Return the inter-broker protocol of one of these brokers, such as 2.8, or "" if unknown."""
+def _read_protocols(roll: Roll, ids: Collection[int]) -> tuple[Version, Version]:
+    """Return the protocol that one of these brokers uses, and the newest one that it knows, which
+    is its default. Each is empty if it is unknown."""
     known = sorted(roll.brokers.keys() & ids)
     if not known:
-        return ""
+        return (), ()
     running = request_settings(roll.registry, roll.clock, roll.brokers[known[0]], attempts=1)
     if isinstance(running, Unreadable):
-        return ""
-    value = running.static.get(PROTOCOL) or running.defaults.get(PROTOCOL, "")
+        return (), ()
+    default = running.defaults.get(PROTOCOL, "")
+    return _parse_protocol(running.static.get(PROTOCOL) or default), _parse_protocol(default)
+
+
+def _parse_protocol(value: str) -> Version:
+    """Return the release of a value such as 2.8, 2.8.2, 2.8-IV1 or 0.10.2."""
     match = re.match(r"0\.\d+\.\d+|\d+\.\d+", value.strip())
-    return match[0] if match else ""
+    return tuple(map(int, match[0].split("."))) if match else ()
+
+
+def _dotted(version: Version) -> str:
+    return ".".join(map(str, version))
 
 
 def with_advice(roll: Roll, outcome: Outcome) -> Outcome:
     """Add the steps that end an outage to the last message of a run that has stopped for another
     reason, such as Ctrl-C."""
-    advice = describe_outage(roll, roll.watch.last_state)
+    advice = describe_outage(roll, roll.watch.last_state, may_be_brief=True)
     is_given = advice in outcome.message or DO_NOT_STOP in outcome.message
     if is_given or outcome.status == ExitStatus.DONE:
         return outcome

@@ -231,8 +231,9 @@ def _advice_on_lag(roll: Roll, catch_up: CatchUp, was_cut_short: bool) -> str:
             "window (--until). Wait until all are in sync before you continue"
         )
         return _join(text, throttles)
-    if throttles:  # removing them needs no restart
-        return advice
+    topics = {partition.topic for partition in roll.watch.under_replicated}
+    if throttles and topics <= roll.registry.leftover_throttles(sorted(topics)).keys():
+        return advice  # the throttles explain all of the lag, and their removal needs no restart
     replication.repeat_restart_outside_isr(roll)
     return replication.describe_outside_isr(roll, advice) or advice
 

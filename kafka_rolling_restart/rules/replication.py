@@ -46,7 +46,7 @@ def advise_on_metadata(state: ClusterState | None) -> str:
         return ""
     return (
         f"WRITES FAIL on the partitions of {some_brokers(ids)} for as long as the metadata is "
-        f"missing. {describe_metadata_causes(state)}"
+        f"missing. {describe_metadata_causes(state)}, and then restart it by hand"
     )
 
 
@@ -54,10 +54,7 @@ def describe_metadata_causes(state: ClusterState) -> str:
     text = f"Check the log of {name_controller(state)}"
     if command := state.new_controller_command:
         text += f". If it has stopped working, elect another controller: `{command}`"
-    return (
-        f"{text}. If a broker denies its requests instead, as after a mistake in super.users, "
-        "that broker needs the fix and a restart"
-    )
+    return f"{text}. If a broker denies its requests instead, correct that broker's super.users"
 
 
 def find_isolated(state: ClusterState | None, broker_ids: Collection[int]) -> list[Partition]:
@@ -75,12 +72,13 @@ def find_isolated_brokers(
     state: ClusterState, running: Collection[int], recovering: Collection[int]
 ) -> frozenset[int]:
     """Return the ``running`` brokers that at least two others have stopped following. A single
-    follower may have a fault of its own, and one that is ``recovering`` is expected to lag."""
+    follower may have a fault of its own, as may one that follows no other broker either. One that
+    is ``recovering`` is expected to lag."""
     followers: dict[int, set[int]] = {}
     for partition in (*state.under_replicated, *state.in_grace):
         if partition.leader in running and len(partition.isr) == 1:
             followers.setdefault(partition.isr[0], set()).update(missing(partition))
-    expected_to_follow = set(running).difference(recovering)
+    expected_to_follow = set(running).difference(recovering, state.outside_isr)
     return frozenset(
         leader for leader, absent in followers.items() if len(absent & expected_to_follow) >= 2
     )

@@ -1007,6 +1007,31 @@ def test_broker_reports_whether_everyone_may_be_allowed(node, lines, may_allow_e
     assert node.start_check.result.settings.may_allow_everyone is may_allow_everyone
 
 
+@pytest.mark.parametrize(
+    ("version", "lines", "is_reported"),
+    [
+        ("3.9", ["listeners=PLAINTEXT://:9092"], True),
+        ("3.9", [], False),  # its listener has a host
+        (
+            "3.9",
+            ["listeners=PLAINTEXT://:9092", "advertised.listeners=PLAINTEXT://{address}"],
+            False,
+        ),
+        ("2.8", ["listeners=PLAINTEXT://:9092"], False),
+    ],
+)
+def test_machine_name_is_reported_only_if_an_upgrade_may_advertise_it(
+    node, version, lines, is_reported
+):
+    node.start(version=version)
+
+    node.check("port=9092", *lines, base_settings=ZOOKEEPER)
+
+    settings = node.start_check.result.settings
+    assert bool(settings.machine_name) is is_reported
+    assert "port" in settings.names
+
+
 def test_voter_whose_file_names_an_older_store_without_its_address_is_refused(node):
     node.authority.issue("renewed", "localhost")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

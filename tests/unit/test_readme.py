@@ -38,6 +38,7 @@ tests.tools.mutants: --count --new --tests --critical --seed
 tests.bench.busy: --brokers --seeds --only --processes
 pip: --wheel-dir --no-index --find-links
 pipx: --python
+pip: --upgrade
 apt-get: --allow-change-held-packages --allow-downgrades --download-only --with-new-pkgs
 node_exporter: --collector
 systemctl: --all

@@ -634,15 +634,20 @@ def _partition(topic: str, state: Any) -> Partition:
 
 
 def _outside_isr(topics: Sequence[Any], lagging: Sequence[Partition]) -> frozenset[int]:
-    """Return the brokers of the ``lagging`` partitions that are in no ISR. A partition that is
-    offline or has a single replica proves nothing, because its ISR never becomes empty."""
-    ids = {broker_id for partition in lagging for broker_id in partition.replicas}
+    """Return the brokers that the ``lagging`` partitions wait for, and that are an in-sync follower
+    of none. Leading proves nothing: a broken broker also leads its share of each new topic."""
+    ids = {
+        broker_id
+        for partition in lagging
+        for broker_id in partition.replicas
+        if broker_id not in partition.isr or partition.leader is None
+    }
     for topic in topics:
         if not ids:
             break
         for partition in topic.partitions:
-            if partition.leader_id >= 0 and len(partition.replica_nodes) > 1:
-                ids.difference_update(partition.isr_nodes)
+            if partition.leader_id >= 0:  # an offline partition keeps its last ISR
+                ids -= set(partition.isr_nodes) - {partition.leader_id}
     return frozenset(ids)
 
 

@@ -26,7 +26,7 @@ class FirstMetadata:
         # By broker id: its latest registration, and the one in which it was seen to have metadata.
         self.registrations: dict[int, Hashable] = {}
         self._confirmed: dict[int, Hashable] = {}
-        self.missing: frozenset[int] = frozenset()  # the brokers that had none at the last query
+        self.missing: frozenset[int] = frozenset()  # registered, and had none when last seen
 
     def query(
         self, addresses: Mapping[int, Address], restarted: Collection[int], limit: float
@@ -43,8 +43,10 @@ class FirstMetadata:
                 timeout = limit if broker_id in restarted else short_limit
                 calls[broker_id] = partial(self._has_metadata, broker_id, address, timeout)
         answers = self._clock.in_parallel(calls, limit=limit) if calls else {}
-        self.missing = frozenset(node for node in answers if answers[node] is False)
-        return {broker_id for broker_id in calls if answers.get(broker_id) is None}
+        silent = {broker_id for broker_id in calls if answers.get(broker_id) is None}
+        without = {broker_id for broker_id in answers if answers[broker_id] is False}
+        self.missing = self.missing.intersection(silent).union(without)
+        return silent
 
     def _is_confirmed(self, broker_id: int) -> bool:
         if broker_id not in self._confirmed:

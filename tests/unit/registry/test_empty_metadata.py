@@ -91,6 +91,18 @@ def test_broker_without_metadata_that_is_in_no_isr_is_only_out_of_sync(harness):
     assert reasons(harness) == ["1 under-replicated partition, waiting for broker 1 (t: 1)"]
 
 
+def test_missing_metadata_stays_known_until_the_broker_responds_or_leaves(harness):
+    start_again(harness, 3, **BEFORE_FIRST_UPDATE)
+    assert harness.state().without_metadata == {3}
+
+    harness.silence(3)
+    assert harness.state().without_metadata == {3}
+
+    harness.ensemble.get_async = lambda _path: None
+    harness.registry.observe([3])
+    assert harness.state().without_metadata == set()
+
+
 def test_connection_is_kept_if_no_broker_has_metadata(harness):
     start_again(harness, 1, 2, 3, **BEFORE_FIRST_UPDATE)
 
@@ -130,12 +142,11 @@ def test_kraft_controller_of_a_migration_is_not_to_be_deleted(harness):
         (FakePartition((2, 3), isr=(2, 3), leader=2), {1}),
         (FakePartition((1, 3), isr=(1, 3), leader=3), set()),
         (FakePartition((1,), isr=(1,), leader=1), {1}),
+        (FakePartition((1, 3), isr=(1, 3), leader=1), {1}),  # a topic that was created later
         (FakePartition((1, 3), isr=(1,), leader=-1), {1}),
     ],
 )
-def test_only_replicated_online_partitions_show_that_a_broker_is_in_an_isr(
-    harness, other_partition, outside_isr
-):
+def test_only_an_in_sync_follower_is_in_an_isr(harness, other_partition, outside_isr):
     lagging = FakePartition((1, 2, 3), isr=(2, 3), leader=2)
     harness.kafka.set_state(topics={"t": (lagging,), "u": (other_partition,)})
 

@@ -148,6 +148,15 @@ def test_resume_command_with_tasks_skips_no_broker_after_a_lockout():
     assert line == "krr -t main --task drain --broker-ids 1,2"
 
 
+def test_resume_command_cannot_skip_a_broker_that_is_known_to_be_faulty():
+    call = Call("krr", parse(["-t", "main", "--if-newer", "/opt/kafka/libs"]).typed)
+    began = datetime(2026, 12, 18, 4, 0, tzinfo=timezone.utc)
+
+    line = resume_line(call, began, ids=[1, 2], pace=Pace(faulty_at=began + timedelta(hours=1)))
+
+    assert line == "krr -t main --broker-ids 1,2 --started-before 2026-12-18T05:00:00+00:00"
+
+
 def test_plan_warns_if_the_window_is_too_short() -> None:
     """Three brokers each need 110 s of health checks before their stop (12 checks, 10 s apart).
 

@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryUnavailable
+from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryDenied, RegistryUnavailable
+from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.roll.preflight import check_dry_run
 from tests.simulation.background_load import BackgroundPartition
 from tests.simulation.cli_world import CliWorld
@@ -96,7 +97,7 @@ def test_resume_command_restarts_a_broker_in_no_isr_again():
     assert NO_ISR in world.ending.message
     assert PIN not in world.ending.message
     assert "--broker-ids 1,2,3" in world.ending.commands[0]
-    assert world.roll.pace.stalled_at is not None  # or --started-before would skip that broker
+    assert world.roll.pace.faulty_at is not None  # or --started-before would skip that broker
 
     world.run_cli(*SHORT_RUN, "--broker-ids=2,3")
     for message in (world.ending.message, dry_run_refusal(world, "--broker-ids=2,3")):
@@ -113,34 +114,55 @@ def test_single_lagging_partition_may_still_be_accepted():
     assert ACCEPT in dry_run_refusal(world, "--broker-ids=2")
 
 
+@pytest.mark.parametrize(("throttled", "is_explained"), [("topic", True), ("other", False)])
+def test_throttle_excuses_a_broker_in_no_isr_only_if_every_lagging_topic_has_one(
+    throttled, is_explained
+):
+    world = CliWorld(Schedule(brokers=(STUCK, HEALTHY, HEALTHY)))
+    world.background.at = lambda _moment: [BackgroundPartition("other", (1, 2, 3))]
+    settings = ("follower.replication.throttled.replicas",)
+    world.registry.client.throttled = dict.fromkeys({"other", throttled}, settings)
+
+    world.run_cli(*SHORT_RUN, "--broker-ids=1,2,3")
+
+    assert settings[0] in world.ending.message
+    assert (NO_ISR in world.ending.message) is not is_explained
+    assert ("--broker-ids 2,3" in world.ending.commands[0]) is is_explained
+
+
+# The Kafka version and the pin of the other brokers, and those of broker 1 after its restart.
 @pytest.mark.parametrize(
-    ("old_protocol", "new_protocol", "new_version", "advice"),
+    ("others", "restarted", "is_readable", "advice"),
     [
-        ("2.8-IV1", "3.9-IV0", "3.9.1", f"Set {PIN}=2.8 until"),
-        ("2.8-IV1", "2.8", "3.9.1", ""),
-        ("", "", "3.9.1", f"Set {PIN} to the old version"),  # without the DescribeConfigs ACL
-        ("", "", "2.8.2", ""),
+        (("2.8.2", ""), ("3.9.1", ""), True, f"Set {PIN}=2.8 until"),
+        (("2.8.2", "2.4"), ("3.9.1", "3.9"), True, f"Set {PIN}=2.4 until"),
+        (("2.8.2", ""), ("3.9.1", "2.8"), True, ""),
+        (("3.9.1", "2.8"), ("3.9.1", ""), True, ""),  # the second roll of an upgrade
+        (("3.9.1", ""), ("2.8.2", ""), True, ""),
+        (("2.8.2", ""), ("3.9.1", ""), False, f"Set {PIN} to the old version"),
+        (("2.8.2", ""), ("2.8.2", ""), False, ""),
     ],
 )
-def test_pin_is_named_if_the_protocols_may_differ(old_protocol, new_protocol, new_version, advice):
-    class UpgradeWorld(FileWorld):
-        def make_roll(self):
-            for server in self.servers:
-                server.version = "2.8.2"
-            return super().make_roll()
+def test_pin_is_named_only_if_the_others_may_not_know_the_protocol(
+    others, restarted, is_readable, advice
+):
+    def running_settings(node_id):
+        version, pin = restarted if was_restarted(world.servers[node_id - 1]) else others
+        return RunningSettings({PIN: pin} if pin else {}, {PIN: f"{version[:3]}-IV0"})
 
-        def on_task_finished(self, server, task):
-            server.version = new_version
-
-    world = UpgradeWorld(
-        {PIN: old_protocol},
-        {PIN: new_protocol},
+    world = FileWorld(
+        {},
+        {},
         brokers=(STUCK, HEALTHY, HEALTHY),
         registry=ZOOKEEPER,
         has_usable_listener=True,
-        uses_exporters=True,
         post_stop=UPGRADE,
     )
+    for server in world.servers:
+        server.version = others[0]
+    world.on_task_finished = lambda server, _task: setattr(server, "version", restarted[0])
+    denied = raising(RegistryDenied("no DescribeConfigs ACL"))
+    world.registry.running_settings = running_settings if is_readable else denied
 
     message = world.run_expecting(ExitStatus.ENDED_EARLY)
 
@@ -178,6 +200,7 @@ def test_isolated_broker_is_named_in_this_run_and_in_later_ones():
     for message in (world.ending.message, dry_run_refusal(world)):
         assert message.count(DO_NOT_STOP) == 1
         assert ACCEPT not in message
+    assert "only if the replicas stay out" in message  # a dry run makes a single check
     assert world.stopped_ids == [1]
 
 

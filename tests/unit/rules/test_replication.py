@@ -32,6 +32,7 @@ ALONE = partition((1, 2, 3), isr=(1,))
             {1},
         ),
         ({"under_replicated": (partition((1, 2, 3, 4), (1, 4)),)}, {*RUNNING, 4}, (), set()),
+        ({"under_replicated": (ALONE,), "outside_isr": frozenset([3])}, RUNNING, (), set()),
         ({"in_grace": (ALONE,), "ignored": (ALONE,)}, RUNNING, (), {1}),
         ({"ignored": (ALONE,)}, RUNNING, (), set()),  # the operator has accepted it
     ],

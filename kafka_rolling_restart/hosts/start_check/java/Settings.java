@@ -101,11 +101,12 @@ final class Settings {
         sayMachineName();
     }
 
-    /** Print the name that replaces an ignored host name. The lookup may be slow, so it is rare. */
+    /** Print the name that Kafka 3 advertises if an upgrade from Kafka 2 has left it no other. */
     private void sayMachineName() {
-        boolean hasOldLine = values.containsKey("host.name") || values.containsKey("advertised.host.name");
-        if (!hasOldLine || definitions.containsKey("host.name") || values.containsKey("advertised.listeners")) {
-            return;
+        boolean mayBeUpgrade = values.containsKey("zookeeper.connect") && !definitions.containsKey("host.name");
+        boolean lacksHost = values.getOrDefault("listeners", "://:").contains("://:");
+        if (!mayBeUpgrade || !lacksHost || values.containsKey("advertised.listeners")) {
+            return; // the lookup may be slow
         }
         try {
             response.say("machine_name", InetAddress.getLocalHost().getCanonicalHostName());
