@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
+from kafka_rolling_restart.model.broker import counted
 from kafka_rolling_restart.model.changes import Unreadable
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.model.fate import Outcome
@@ -22,6 +23,7 @@ from kafka_rolling_restart.roll.stall_messages import (
 )
 from kafka_rolling_restart.rules.availability import some_brokers
 from kafka_rolling_restart.rules.health import UNDER_REPLICATED
+from kafka_rolling_restart.rules.out_of_sync import by_topic
 from kafka_rolling_restart.rules.replication import (
     NO_METADATA,
     advise_on_metadata,
@@ -131,6 +133,12 @@ def describe_outside_isr(roll: Roll, on_lag: str = "") -> str:
     if not cause and ids & state.without_metadata:
         cause = f"No metadata has arrived there. {describe_metadata_causes(state)}"
     cause = cause or on_lag or "Unless the replicas are still catching up, check the log there"
+    if alone := find_isolated(state, ids):
+        return (
+            f"{finding} as a follower. {cause}. After the fix, wait for the ISRs to recover. A "
+            f"restart before that takes {counted(len(alone), 'partition')} OFFLINE "
+            f"({by_topic(alone)}), so the tool does not do it. If the fix needs one, do it by hand"
+        )
     is_in_resume_command = len(ids) == 1 and ids <= {node.id for node in roll.done}
     if is_in_resume_command:
         return f"{finding}. {cause}. Fix the cause on every host before you resume"

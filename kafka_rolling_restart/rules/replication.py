@@ -3,7 +3,7 @@
 - A broker *without metadata* serves nothing, although the ISRs may look complete.
 - An *isolated* broker is the only in-sync replica of its partitions, because the others cannot
   fetch from it. Its stop would take those partitions offline.
-- A broker *outside the ISRs* cannot fetch from the others. Its stop does no further harm.
+- A broker *outside the ISRs* cannot fetch from the others. It may need a fix and a restart.
 """
 
 from collections.abc import Collection
@@ -72,16 +72,21 @@ def find_isolated_brokers(
     state: ClusterState, running: Collection[int], recovering: Collection[int]
 ) -> frozenset[int]:
     """Return the ``running`` brokers that at least two others have stopped following. A single
-    follower may have a fault of its own, as may one that follows no other broker either. One that
-    is ``recovering`` is expected to lag."""
+    follower may have a fault of its own, and one that is ``recovering`` is expected to lag."""
     followers: dict[int, set[int]] = {}
     for partition in (*state.under_replicated, *state.in_grace):
         if partition.leader in running and len(partition.isr) == 1:
             followers.setdefault(partition.isr[0], set()).update(missing(partition))
-    expected_to_follow = set(running).difference(recovering, state.outside_isr)
-    return frozenset(
-        leader for leader, absent in followers.items() if len(absent & expected_to_follow) >= 2
-    )
+    expected_to_follow = set(running).difference(recovering)
+    # These follow no broker at all, so their leaders are not to blame. One that has also lost its
+    # own followers shows a fault between all brokers instead.
+    stuck = state.outside_isr - followers.keys()
+    isolated = set()
+    for leader, ids in followers.items():
+        absent = ids & expected_to_follow
+        if len(absent) >= 2 and not absent <= stuck:
+            isolated.add(leader)
+    return frozenset(isolated)
 
 
 def find_outside_isr(state: ClusterState, running: Collection[int]) -> frozenset[int]:

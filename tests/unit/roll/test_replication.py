@@ -107,6 +107,22 @@ def test_resume_command_restarts_a_broker_in_no_isr_again():
     assert world.stopped_ids == [1]
 
 
+def test_restart_is_not_advised_for_the_only_in_sync_replica_of_a_new_topic():
+    class NewPartition(BackgroundPartition):
+        def isr(self, _in_sync):
+            return (1,)
+
+    world = CliWorld(Schedule(brokers=(STUCK, HEALTHY, HEALTHY)))
+    world.restart_by_hand(1)
+    world.background.at = lambda _moment: [NewPartition("new", (1, 2))]
+
+    message = dry_run_refusal(world, "--broker-ids=2")
+
+    assert NO_ISR in message
+    assert "takes 1 partition OFFLINE (new: 1)" in message
+    assert "restart that broker first" not in message
+
+
 def test_single_lagging_partition_may_still_be_accepted():
     world = CliWorld(Schedule(brokers=(HEALTHY,) * 3))
     world.background.at = lambda _moment: [BackgroundPartition("t", (1, 2, 3), out_of_sync=(1,))]

@@ -32,7 +32,6 @@ ALONE = partition((1, 2, 3), isr=(1,))
             {1},
         ),
         ({"under_replicated": (partition((1, 2, 3, 4), (1, 4)),)}, {*RUNNING, 4}, (), set()),
-        ({"under_replicated": (ALONE,), "outside_isr": frozenset([3])}, RUNNING, (), set()),
         ({"in_grace": (ALONE,), "ignored": (ALONE,)}, RUNNING, (), {1}),
         ({"ignored": (ALONE,)}, RUNNING, (), set()),  # the operator has accepted it
     ],
@@ -41,6 +40,23 @@ def test_broker_is_isolated_if_two_running_brokers_do_not_follow_it(
     fields, running, recovering, isolated
 ):
     assert find_isolated_brokers(ClusterState(0, 0, **fields), running, recovering) == isolated
+
+
+@pytest.mark.parametrize(
+    ("leaders", "outside_isr", "isolated"),
+    [
+        pytest.param({1}, {2, 3}, set(), id="both followers are stuck"),
+        pytest.param({1, 4}, {2, 3}, set(), id="they also follow another broker"),
+        pytest.param({1, 2}, {3}, {1, 2}, id="the fault has reached a second broker"),
+        pytest.param({1, 2, 3}, {1, 2, 3}, {1, 2, 3}, id="no broker can follow another"),
+    ],
+)
+def test_leader_is_not_blamed_for_followers_that_are_stuck(leaders, outside_isr, isolated):
+    replicas = {1: (1, 2, 3), 2: (1, 2, 3), 3: (1, 2, 3), 4: (2, 3, 4)}
+    partitions = tuple(partition(replicas[leader], (leader,), leader) for leader in leaders)
+    state = ClusterState(0, 0, under_replicated=partitions, outside_isr=frozenset(outside_isr))
+
+    assert find_isolated_brokers(state, running={1, 2, 3, 4}, recovering=()) == isolated
 
 
 @pytest.mark.parametrize(
