@@ -128,6 +128,18 @@ def test_restarted_broker_is_not_ready_until_it_has_shown_its_metadata(harness):
     assert harness.state(1).loading == ()
 
 
+def test_only_a_restarted_broker_gets_the_whole_timeout_to_show_its_metadata(harness):
+    timeouts = {}
+    harness.brokers.client.has_metadata = timeouts.setdefault
+    harness.brokers.client.round_trip_s = 0.0
+    start_again(harness, 2, 3)
+
+    harness.brokers.first_metadata.query(harness.brokers.addresses, restarted=[3], limit=10.0)
+
+    addresses = harness.brokers.addresses
+    assert timeouts == {addresses[2]: 2.0, addresses[3]: 10.0}
+
+
 def test_kraft_controller_of_a_migration_is_not_to_be_deleted(harness):
     assert harness.state().new_controller_command == (
         "zookeeper-shell.sh 127.0.0.1:1 delete /controller"

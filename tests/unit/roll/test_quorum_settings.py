@@ -215,7 +215,9 @@ def test_old_fault_is_not_excused_if_one_voter_runs_without_it():
     world.deploy("comma")
     world.is_edited = False
     findings_of = world.findings_of
-    world.findings_of = lambda server: () if server.id == 4 else findings_of(server)
+    world.findings_of = lambda server: [
+        line for line in findings_of(server) if server.id != 4 or "super_users" not in line
+    ]
     world.arguments = (*CONTROLLERS, "--while-stopped=deploy")
 
     assert world.make_roll().proven_super_users is None
