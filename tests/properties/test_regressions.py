@@ -6,6 +6,7 @@ from functools import partial
 import pytest
 
 from kafka_rolling_restart.errors import ExitStatus
+from kafka_rolling_restart.hosts.probing import WITH_SBIN
 from tests.properties.invariants import INVARIANTS, SimulatedRun
 from tests.simulation.lock import RecordingLock
 from tests.simulation.schedule import (
@@ -944,7 +945,7 @@ OUTPUT_CASES = {
     ),
     "broker that is still starting gets a status command": OutputCase(
         Schedule(brokers=(BrokerBehaviour(registers_after_s=900.0), HEALTHY_BROKER)),
-        expected_text="[broker-still-starting]\nssh n1 'service kafka1 status'",
+        expected_text=f"[broker-still-starting]\nssh n1 '{WITH_SBIN} service kafka1 status'",
     ),
     "broker whose stop took effect after the time limit is not reported as restarted": OutputCase(
         Schedule(

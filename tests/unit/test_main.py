@@ -15,6 +15,7 @@ from kafka_rolling_restart.cli import config_files as config
 from kafka_rolling_restart.cli.prompts import confirm
 from kafka_rolling_restart.errors import ExitStatus, Interrupted
 from kafka_rolling_restart.hosts.base import LastLogErrors
+from kafka_rolling_restart.hosts.probing import WITH_SBIN
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import ClusterState
 from kafka_rolling_restart.model.host_process import HostProcess
@@ -232,7 +233,7 @@ def test_run_waits_for_health_after_a_disruptive_post_start_task(world: SingleRe
 
 
 START_COMMAND = "ssh n1 'service kafka1 start'"
-STATUS_COMMAND = "ssh n1 'service kafka1 status'"
+STATUS_COMMAND = f"ssh n1 '{WITH_SBIN} service kafka1 status'"
 RESUME_COMMAND = "resume 1"
 WorldAction = Callable[[SingleRestartWorld], object]
 
@@ -664,7 +665,7 @@ def test_second_signal_exits_promptly_with_commands_despite_a_lost_broker() -> N
     max_exit_delay_s = 4  # far less than the minute that broker 2 still needs
     assert result.at - second_signal_at < max_exit_delay_s
     # The operator is told to start broker 1 and to check broker 2.
-    assert world.ending.commands == (START_COMMAND, "ssh n2 'service kafka2 status'")
+    assert world.ending.commands == (START_COMMAND, f"ssh n2 '{WITH_SBIN} service kafka2 status'")
 
 
 @pytest.mark.parametrize(
