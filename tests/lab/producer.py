@@ -5,11 +5,13 @@ import threading
 import time
 import uuid
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from typing import Any
 
 # type: ignore[import-untyped,unused-ignore]
-from kafka import KafkaConsumer, KafkaProducer, TopicPartition
+from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
+from kafka.errors import KafkaError
 
 from .daemon import LabError
 from .host_scripts.process import wait_until
@@ -19,6 +21,9 @@ LINGER_MS = 200  # a request for each record would keep two cores busy
 FLUSH_TIMEOUT = 60  # s
 READ_TIMEOUT = 60.0  # s
 POLL = 500  # ms
+# After NOT_LEADER_OR_FOLLOWER, kafka-python repeats ListOffsets without refreshing its metadata.
+# Leaders move soon after a roll, because a new ZooKeeper controller rebalances them after 5 s.
+METADATA_MAX_AGE_MS = 1000
 SENDER_LOG = logging.getLogger("kafka.producer.sender")
 REFUSED = "NotEnoughReplicas"  # part of the error names for a write to a partition under min ISR
 
@@ -102,7 +107,12 @@ class Producer:
         self._thread.join(FLUSH_TIMEOUT)
         self._producer.flush(timeout=FLUSH_TIMEOUT)
         self._producer.close(timeout=FLUSH_TIMEOUT)
-        read_back = self._read_back()
+        try:
+            read_back = self._read_back()
+        except KafkaError as error:
+            raise LabError(
+                f"cannot read the records back:\n{self._describe_partitions()}"
+            ) from error
         with self._lock:
             return ProducerResult(
                 acknowledged=len(self._acknowledged),
@@ -111,6 +121,11 @@ class Producer:
                 read_back=len(read_back),
                 lost=tuple(sorted(self._acknowledged - read_back)),
             )
+
+    def _describe_partitions(self) -> str:
+        with closing(KafkaAdminClient(bootstrap_servers=self._broker_list)) as admin:
+            (topic,) = admin.describe_topics([self._topic])
+        return "\n".join(map(str, topic["partitions"]))
 
     def _write(self) -> None:
         number = 0
@@ -129,7 +144,9 @@ class Producer:
             self._failed.add(number)
 
     def _end_offsets(self) -> dict[TopicPartition, int]:
-        consumer = KafkaConsumer(bootstrap_servers=self._broker_list)
+        consumer = KafkaConsumer(
+            bootstrap_servers=self._broker_list, metadata_max_age_ms=METADATA_MAX_AGE_MS
+        )
         try:
             # A consumer that has just connected may not have the topic's metadata yet, and then
             # returns no partitions.

@@ -102,9 +102,9 @@ class TestKraft:
 
         with Producer(kraft_lab.broker_list, TOPIC) as producer:
             result = kraft_lab.run(*ARGUMENTS, "--max-unavailable", "2", *report_options, *commands)
+            assert result.exit_code == 0, result.output
             produced = producer.finish()
 
-        assert result.exit_code == 0, result.output
         assert result.code == "done", result.output
         assert sorted((tmp_path / "upgraded").read_text().split()) == ["1", "2", "3", "4"]
         assert all_writes_acknowledged(produced), produced
@@ -164,9 +164,9 @@ class TestZooKeeper:
     def test_one_broker_at_a_time_is_restarted_and_no_write_is_refused(self, lab: Lab) -> None:
         with Producer(lab.broker_list, TOPIC) as producer:
             result = lab.run(*ARGUMENTS)
+            assert result.exit_code == 0, result.output
             produced = producer.finish()
 
-        assert result.exit_code == 0, result.output
         assert result.stderr == "", result.output
         assert result.code == "done"
         assert result.commands == ()
