@@ -83,7 +83,7 @@ class LostLine:
     harm: str = ""
     """What applies instead, and what that does."""
     topic_setting: str = ""
-    """The setting with which a topic is safe from it, if it deletes the records of topics."""
+    """The setting of a topic that decides whether it loses records, if any topic does."""
 
     @property
     def name(self) -> str:

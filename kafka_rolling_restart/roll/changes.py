@@ -36,7 +36,7 @@ VERSION = re.compile(r"[\d.]*\d")
 def with_changes(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readiness]:
     """Record what each restart will change. Return what the preflight found on each host, with a
     problem added if the restart would lose data."""
-    read_topics = cache(partial(read_topic_settings, roll))
+    read_topics = cache(partial(read_topic_settings, roll.registry, roll.clock))
     judged = dict(ready)
     records = []
     for record in roll.progress.records:

@@ -7,7 +7,12 @@ from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.changes import DataLoss
 from kafka_rolling_restart.registry.base import Registry, tool_options
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.rules.hazards import LOG_DIRS, Signs
+from kafka_rolling_restart.rules.hazards import (
+    DELETE_TIERED_TOPICS,
+    LOG_DIRS,
+    TIERED_STORAGE,
+    Signs,
+)
 from kafka_rolling_restart.text import quoted
 
 LOSES_DATA = "restart-loses-data"
@@ -59,15 +64,19 @@ def _restore(loss: DataLoss) -> str:
 def way_past(loss: DataLoss) -> str:
     if loss.emptied_partition:
         return "To accept the loss instead, start the broker as it is"
+    if all(lost.name == TIERED_STORAGE for lost in loss.lines):
+        return f"If you intend the change, note that {DELETE_TIERED_TOPICS}"
     if any(lost.intended == lost.substitute for lost in loss.lines):  # the file has that line
         return (
             "If you intend the change, restore the file first, and then make the change in a run "
             "without any other"
         )
-    lines = " and ".join(f"`{lost.intended}`" for lost in loss.lines)
+    lines = " and ".join(f"`{lost.intended}`" for lost in loss.lines if lost.name != TIERED_STORAGE)
     text = f"If you intend the change, write {lines} into the file, or into its template"
     if not all(lost.intended.startswith("log.retention.ms=") for lost in loss.lines):
         text += ", and make no other change in that run"  # or the file looks replaced
+    if any(lost.name == TIERED_STORAGE for lost in loss.lines):
+        text += f". {DELETE_TIERED_TOPICS}"
     return text
 
 

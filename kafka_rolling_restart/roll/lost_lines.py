@@ -56,9 +56,9 @@ def _find_loss(
         if lost.topic_setting:
             own_settings = read_topics()
             if isinstance(own_settings, Unreadable):
-                topics = f"every topic without its own {lost.topic_setting}"
+                topics = describe_topics_at_risk([lost])
                 harm += f" in {topics} (cannot list them: {own_settings.reason})"
-                all_topics.append(describe_topics_at_risk([lost]))
+                all_topics.append(topics)
             elif at_risk := topics_at_risk(lost, own_settings, running, upcoming):
                 harm += f" in {loss_messages.name_topics(at_risk)}"
                 all_topics.append(loss_messages.name_topics(at_risk, most=len(at_risk)))
@@ -119,7 +119,7 @@ def require_safe_stop(roll: Roll, node: Broker) -> None:
             reason = f"the check on its host did not complete: {configuration.why_unchecked}"
             _warn_unchecked(roll, node, reason)
         return
-    read_topics = partial(read_topic_settings, roll)
+    read_topics = partial(read_topic_settings, roll.registry, roll.clock)
     if refusal := describe_refusal(roll, running, configuration.settings, read_topics, planned):
         raise EndedEarly(f"{node} was not stopped: {refusal}", code=LOSES_DATA)
     roll.planned_settings[node.id] = configuration.settings
@@ -166,5 +166,5 @@ def _find_loss_after_stop(
     roll: Roll, node: Broker, before: RunningSettings, settings: NextSettings
 ) -> DataLoss | None:
     planned = roll.planned_settings.get(node.id)
-    read_topics = partial(read_topic_settings, roll)
+    read_topics = partial(read_topic_settings, roll.registry, roll.clock)
     return _find_loss(roll, before, settings, planned, read_topics, is_before_stop=False)

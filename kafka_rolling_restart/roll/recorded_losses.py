@@ -4,9 +4,10 @@ Something may start a broker that was left stopped. The cluster then looks healt
 spreads the loss, and the next restart repeats it on another broker.
 
 A record ends when its broker runs with a line that an operator has chosen, runs under a dynamic
-override, or has been removed from the cluster. The record of a broker that came back empty ends
-once it runs again, because starting it accepts the loss. --no-configuration-check applies to one
-run, and ends no record.
+override, or has been removed from the cluster. The record of the line for tiered storage also ends
+once no topic is tiered. The record of a broker that came back empty ends once it runs again,
+because starting it accepts the loss. --no-configuration-check applies to one run, and ends no
+record.
 """
 
 from collections.abc import Callable
@@ -21,8 +22,8 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.loss_messages import LOSES_DATA, SPREADS, recovery_steps, way_past
 from kafka_rolling_restart.roll.marker import RecordedLoss, RecoveryMarker
-from kafka_rolling_restart.roll.running_settings import request_settings
-from kafka_rolling_restart.rules.hazards import is_still_lost
+from kafka_rolling_restart.roll.running_settings import read_topic_settings, request_settings
+from kafka_rolling_restart.rules.hazards import TIERED_STORAGE, find_tiered_topics, is_still_lost
 
 
 @dataclass(frozen=True)
@@ -89,9 +90,14 @@ class RecordedLosses:
         if isinstance(running, Unreadable):
             state = f"may be LOSING DATA, but its settings cannot be read ({running.reason})"
             return _Lasting(record, state)
-        if any(is_still_lost(lost, running) for lost in record.loss.lines):
+        lines = [lost for lost in record.loss.lines if is_still_lost(lost, running)]
+        if any(lost.name != TIERED_STORAGE or self._may_have_tiered_topics() for lost in lines):
             return _Lasting(record, "was started, and is LOSING DATA", is_losing=True)
         return None
+
+    def _may_have_tiered_topics(self) -> bool:
+        own_settings = read_topic_settings(self.registry, self.clock)
+        return isinstance(own_settings, Unreadable) or bool(find_tiered_topics(own_settings))
 
     def _is_removed(self, node: Broker) -> bool:
         """A broker that is only stopped still has replicas assigned to it."""

@@ -10,6 +10,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.rules.hazards import HAZARDS
 
 ATTEMPTS = 3
 RETRY_S = 2.0
@@ -31,10 +32,12 @@ def request_settings(
     return _read(clock, partial(registry.running_settings, broker.id), attempts)
 
 
-def read_topic_settings(roll: Roll) -> Mapping[str, Mapping[str, str]] | Unreadable:
-    """Return every topic, with the retention settings that it has of its own."""
-    names = ("retention.ms", "cleanup.policy")
-    return _read(roll.clock, partial(roll.registry.topic_settings, names))
+def read_topic_settings(
+    registry: Registry, clock: Clock
+) -> Mapping[str, Mapping[str, str]] | Unreadable:
+    """Return every topic, with the settings of its own that decide whether a lost line harms it."""
+    names = [hazard.topic_setting for hazard in HAZARDS if hazard.topic_setting]
+    return _read(clock, partial(registry.topic_settings, names))
 
 
 def _read(clock: Clock, request: Callable[[], V], attempts: int = ATTEMPTS) -> V | Unreadable:

@@ -21,8 +21,9 @@ POMS = {
     "4.4": (HERE / "pom-4.xml", "-Dkafka=4.4.0"),
 }
 NEWEST = list(POMS)[-1]
-# Metrics agents that brokers can run in addition to Jolokia 2 ("new") or instead of it ("old").
-AGENT_POMS = {kind: HERE / f"pom-agents-{kind}.xml" for kind in ("new", "old")}
+# Metrics agents that brokers can run in addition to Jolokia 2 ("new") or instead of it ("old"), and
+# the plugin for tiered storage.
+AGENT_POMS = {kind: HERE / f"pom-agents-{kind}.xml" for kind in ("new", "old", "tiered")}
 JOLOKIA = "jolokia-*jvm-*.jar"
 EXPORTER = "jmx_prometheus_javaagent-*.jar"
 FETCH_TIMEOUT = 900  # s; enough for the first download on a slow connection

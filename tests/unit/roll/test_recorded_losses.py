@@ -294,3 +294,15 @@ def test_topics_that_version_1_5_0_left_out_of_the_marker_are_described(line, to
     (record,) = marker.read(text)
 
     assert record.loss.topics.startswith(f"every topic without its own {topic_setting}")
+
+
+def test_record_of_the_line_for_tiered_storage_ends_once_no_topic_is_tiered():
+    topics = {"tiered": {"remote.storage.enable": "true"}}
+    old_file = {**OPERATOR_FILE, "remote.log.storage.system.enable": "true"}
+    world = WorldWithRecordedLoss(OPERATOR_FILE, old_file, topics)
+    world.start_broker_1_with(OPERATOR_FILE)
+    world.run_expecting_refusal(*SHORT_RUN)
+
+    topics.clear()
+
+    assert world.run_cli(*SHORT_RUN, "--broker-ids=2").exit_code == 0

@@ -748,6 +748,8 @@ def test_node_id_that_kafka_3_derives_from_broker_id_is_no_change(node_id, is_ch
         ({"zookeeper.connect": "zk4:2281/kafka", ENSEMBLE_TLS: "true"}, True),
         ({"zookeeper.connect": "zk1:2181,zk2:2181,zk3:2181/kafka"}, False),
         ({"zookeeper.connect": "zk4:2181, ZK2/kafka"}, False),
+        ({"zookeeper.connect": "zk1.example.com:2181/kafka"}, False),
+        ({"zookeeper.connect": "zk1.example.com:2182/kafka"}, True),
         ({}, False),  # a migration to KRaft removes the line
     ],
 )
@@ -757,3 +759,13 @@ def test_move_to_another_ensemble_is_risky(edits, is_risky):
     change = compare(running, next_settings(edits))[0]
 
     assert (change.name, change.is_risky) == ("zookeeper.connect", is_risky)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_risky"),
+    [("zk1.a.example", "zk1", False), ("zk1.a.example", "zk1.b.example", True)],
+)
+def test_server_in_another_domain_is_another_server(old, new, is_risky):
+    running = running_settings({"zookeeper.connect": old})
+
+    assert compare(running, next_settings({"zookeeper.connect": new}))[0].is_risky is is_risky
