@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.cluster.catch_up import CatchUp
+from kafka_rolling_restart.cluster.fetches import Fetches
 from kafka_rolling_restart.cluster.grace import BrokerDrops, ReplicaGrace, keeps_min_isr
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Placement, ReplicaId
 from kafka_rolling_restart.registry.base import Registry
@@ -27,6 +28,7 @@ class OutOfSync:
         self.patience_s = 60.0  # without progress, after which a broker is treated as stuck
         self.down: frozenset[int] = frozenset()  # absent or unreadable at the last check
         self.catch_up = CatchUp()
+        self.fetches = Fetches()
         self.progress_at = -math.inf  # when the lag was last seen to shrink
         self._measure_at = math.inf
         self._oldest: set[ReplicaId] = set()  # out of the ISR for the longest time
@@ -141,14 +143,16 @@ class OutOfSync:
         self._oldest = (self._oldest & out) or out
         if not behind:
             self._measure_at = math.inf
+            self.fetches.note({}, now)
             return self.catch_up.note({}, now)
         self._measure_at = min(self._measure_at, now + MEASURE_EVERY_S)  # not for a mere blip
         if now < self._measure_at:
             return False
         names = {name for name, _ in self._oldest}
         lags = self._registry.lag([p for p in behind if str(p) in names][:MAX_MEASURED_PARTITIONS])
-        lags = {replica: lag for replica, lag in lags.items() if replica in self._oldest}
         now = self._clock.now()
+        self.fetches.note(lags, now)
+        lags = {replica: lag for replica, lag in lags.items() if replica in self._oldest}
         self._measure_at = now + MEASURE_EVERY_S
         has_shrunk = bool(lags) and self.catch_up.note(lags, now)
         if has_shrunk:

@@ -6,7 +6,7 @@ after an election, and old before.
 """
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
@@ -77,11 +77,21 @@ class Partition:
         return f"{self.topic}-{self.number}"
 
 
-class Lag(NamedTuple):
+class LogEnds(NamedTuple):
+    """The log end offsets of a follower and of its leader."""
+
+    follower: int
+    leader: int
+    leader_id: int
+
+
+@dataclass(frozen=True)
+class Lag:
     """How far a follower is behind its leader."""
 
     records: int
     size: int | None = None  # estimated bytes still to copy; None if the log's size is not known
+    ends: LogEnds | None = field(default=None, compare=False)  # None for a sum of several lags
 
 
 class Leadership(NamedTuple):
@@ -128,8 +138,12 @@ class ClusterState:
     # Brokers that hold lagging or offline replicas, and are an in-sync follower of no partition.
     # They may be down.
     outside_isr: frozenset[int] = frozenset()
+    # Brokers that lead under-replicated partitions, and have an in-sync follower on no partition.
+    without_followers: frozenset[int] = frozenset()
     without_metadata: frozenset[int] = frozenset()  # the controller has sent these brokers nothing
+    without_replicas: frozenset[int] = frozenset()  # the brokers to which no partition is assigned
     new_controller_command: str = ""  # how an operator replaces ``leader``, if there is one
+    new_controller_needs: str = ""  # what that command also needs to connect
 
 
 class Replicas(NamedTuple):

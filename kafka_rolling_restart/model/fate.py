@@ -48,6 +48,7 @@ class FinalState:
     incomplete: tuple[Broker, ...] = ()  # a part of the plan was not done for these, maybe a task
     touched: bool = False  # this run stopped a broker, or ran a task for it
     replaced: tuple[Broker, ...] = ()  # these run another process than the one that came back
+    why_again: Mapping[Broker, str] = field(default_factory=dict)  # see `Record`
 
     def having(self, *fates: Fate) -> list[Broker]:
         return [broker for broker, fate in self.fates.items() if fate in fates]

@@ -315,8 +315,24 @@ class ZooKeeper:
     def _with_controller(self, state: ClusterState, leader: int | None) -> ClusterState:
         if leader is None:
             return replace(state, has_controller=False)
-        command = f"zookeeper-shell.sh {quoted(self.hosts)} delete /controller"
-        return replace(state, leader=leader, new_controller_command=command)
+        access = self._connection.access
+        tls_option = ""
+        needs = []
+        if access.tls:
+            tls_option = "-zk-tls-config-file FILE "
+            needs.append("FILE needs the brokers' zookeeper.ssl.* settings")
+        if access.login:
+            needs.append(
+                "if ZooKeeper has ACLs, first export KAFKA_OPTS with "
+                "-Djava.security.auth.login.config set to the brokers' JAAS file"
+            )
+        command = f"zookeeper-shell.sh {quoted(self.hosts)} {tls_option}delete /controller"
+        return replace(
+            state,
+            leader=leader,
+            new_controller_command=command,
+            new_controller_needs="; ".join(needs),
+        )
 
     def placement(
         self, stopping: Collection[int] | None = None, timeout: float | None = None

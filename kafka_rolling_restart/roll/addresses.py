@@ -23,7 +23,7 @@ def require_same_addresses(roll: Roll) -> None:
     commands = []
     for node in moves:
         roll.update_record(node, problem="has moved to another address")
-        roll.restart_again_on_resume(node)
+        roll.restart_again_on_resume(node, "it needs its old address back")
         host = roll.hosts[node.id]
         commands.append(
             f"`{host.stop_by_hand}`, and once its process has exited, `{host.start_by_hand}`"
@@ -44,11 +44,12 @@ def _describe_move(roll: Roll, node: Broker) -> str:
     new_address = roll.watch.last_observation(node.id).member.address
     if not lines or new_address.lower() in ("", old_address.lower()):
         return ""
+    record = roll.record(node)
+    if record.new_version and record.new_version == record.old_version:
+        return ""  # the same Kafka still reads those lines, so the operator has moved the broker
     after = read_running_settings(roll, node)
     if isinstance(after, Unreadable):  # the new address may not work, so go by the version
-        record = roll.record(node)
-        is_upgrade = record.new_version not in ("", record.old_version)
-        dropped = lines if is_upgrade else []
+        dropped = lines if record.new_version else []
     elif ADVERTISED in after.static:
         dropped = []
     else:

@@ -37,6 +37,7 @@ from kafka_rolling_restart.rules.traffic_sample import is_watched
 
 MAX_AGE = timedelta(days=3)  # after that, a lockout only gets a warning
 RETRY_S = 5.0  # between two attempts to read the marker
+NEEDS_FIX = "the change that locked clients out may still apply there"
 
 
 def load_marker(roll: Roll) -> RecoveryMarker | None:
@@ -288,7 +289,7 @@ def prepare_resume(roll: Roll) -> None:
         has_clients = record.client_traffic is ClientTraffic.RESUMED
         is_stalled = any(lockout.node.id == record.broker.id for lockout in roll.marker.lockouts)
         if record.broker.is_broker and (is_stalled or not has_clients or roll.settings.if_newer):
-            roll.update_record(record.broker, complete=False)
+            roll.update_record(record.broker, complete=False, why_again=NEEDS_FIX)
 
 
 def with_advice(roll: Roll, outcome: Outcome) -> Outcome:

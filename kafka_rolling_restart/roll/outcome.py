@@ -13,7 +13,7 @@ from kafka_rolling_restart.errors import (
     RollingRestartError,
 )
 from kafka_rolling_restart.hosts.host import Host
-from kafka_rolling_restart.model.broker import count_by_kind, names
+from kafka_rolling_restart.model.broker import Broker, count_by_kind, names
 from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Record, Step
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
@@ -212,12 +212,23 @@ def _outcome_if_all_up(
         return Outcome(status, str(ended_by), code)
     if not final.incomplete:
         return Outcome(status, f"{ended_by}{state or '. No broker is left to restart'}", code)
-    repeated = [broker for broker in final.incomplete if final.fates[broker] is not Fate.PENDING]
-    if repeated:
-        state += f". The command below restarts {names(repeated)} again: not all steps completed"
+    state += _describe_repeats(final)
     when = "In the next window" if code == "window-over" else "To restart the remaining brokers"
     command = resume([broker.id for broker in final.incomplete])
     return Outcome(status, f"{ended_by}{state}. {when}, run the command below", code, (command,))
+
+
+def _describe_repeats(final: FinalState) -> str:
+    """Return which brokers the resume command restarts again and why, as sentences to append."""
+    by_reason: dict[str, list[Broker]] = {}
+    for broker in final.incomplete:
+        if final.fates[broker] is not Fate.PENDING:
+            reason = final.why_again.get(broker, "not all steps completed")
+            by_reason.setdefault(reason, []).append(broker)
+    return "".join(
+        f". The command below restarts {names(brokers)} again: {reason}"
+        for reason, brokers in by_reason.items()
+    )
 
 
 def _state_after_signal(final: FinalState) -> str:

@@ -99,7 +99,8 @@ def require_safe_quorum_after_tasks(roll: Roll, batch: Sequence[Broker]) -> None
             roll.report.warn(text, roll.label(node), code="configuration-unchecked", is_urgent=True)
         for risk in _find_risks(roll, node, started_with):
             if risk.is_fatal:
-                roll.update_record(node, complete=False, problem=risk.harm)
+                reason = "the settings need a fix"
+                roll.update_record(node, complete=False, why_again=reason, problem=risk.harm)
                 messages.append(f"{node} was restarted with a faulty file: {risk}")
             elif risk not in earlier_risks:
                 text = (

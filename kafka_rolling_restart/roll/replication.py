@@ -5,6 +5,7 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from typing import NamedTuple
 
 from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
 from kafka_rolling_restart.model.broker import counted
@@ -36,8 +37,23 @@ from kafka_rolling_restart.rules.replication import (
 NO_METADATA_WARNING_S = 30.0  # a working controller sends the metadata within a few seconds
 ISOLATION_WARNING_S = 20.0  # followers rejoin sooner after a pause of their leader
 PROTOCOL = "inter.broker.protocol.version"
+SLOW = (
+    "The replicas are fetching, so they need no restart. Continue once they are in sync, or "
+    "increase --unhealthy-time-limit to wait out a peak of writes"
+)
+UNKNOWN_CAUSE = (
+    "If the replicas are only slow, wait until they are in sync, or increase "
+    "--unhealthy-time-limit. Otherwise, check the log there"
+)
 
 Version = tuple[int, ...]
+
+
+class _Fault(NamedTuple):
+    """Why a broker stays outside the ISRs until it is fixed and restarted."""
+
+    advice: str
+    reason: str  # for the restart, as a clause
 
 
 class OutageWarnings:
@@ -75,12 +91,13 @@ def _running_ids(roll: Roll, state: ClusterState) -> set[int]:
 
 
 def _find_isolated(roll: Roll, state: ClusterState | None) -> list[Partition]:
-    """Return the partitions of the isolated brokers, unless replicas are catching up."""
-    since_progress_s = roll.clock.now() - roll.watch.out_of_sync.progress_at
-    if state is None or since_progress_s < ISOLATION_WARNING_S:
+    """Return the partitions of the isolated brokers. A leader that serves fetches is only slow."""
+    now = roll.clock.now()
+    out_of_sync = roll.watch.out_of_sync
+    if state is None or now - out_of_sync.progress_at < ISOLATION_WARNING_S:
         return []
     brokers = find_isolated_brokers(state, _running_ids(roll, state), roll.recovering_ids)
-    return find_isolated(state, brokers)
+    return find_isolated(state, brokers - out_of_sync.fetches.serving_leaders(now))
 
 
 def _find_outside_isr(roll: Roll) -> frozenset[int]:
@@ -112,37 +129,49 @@ def how_to_accept(roll: Roll, verdict: Verdict) -> str:
     return verdict.how_to_accept
 
 
-def repeat_restart_outside_isr(roll: Roll) -> None:
-    """Have the resume command restart the brokers again that this run has left outside the ISRs."""
-    ids = _find_outside_isr(roll)
-    for node in roll.done:
-        if node.id in ids:
-            roll.restart_again_on_resume(node)
-
-
-def describe_outside_isr(roll: Roll, on_lag: str = "") -> str:
-    """Return the steps for the running brokers that are in no ISR, or "" if there are none.
-    ``on_lag`` is the advice for when no cause is known."""
+def advise_on_outside_isr(roll: Roll, on_lag: str = "") -> str:
+    """Return the advice on the running brokers that are in no ISR, or else ``on_lag``, which is the
+    advice on plain lag. If a broker that this run restarted is known to need another restart, add
+    it to the resume command."""
     state = roll.watch.last_state
-    ids = _find_outside_isr(roll)
-    if state is None or not ids:
-        return ""
+    outside = _find_outside_isr(roll)
+    ids = outside - roll.watch.out_of_sync.fetches.fetching_followers(roll.clock.now())
+    if state is None or not outside:
+        return on_lag
+    if not ids:
+        return ". ".join(filter(None, [on_lag, SLOW]))
     verb = "is" if len(ids) == 1 else "are"
     finding = f"{some_brokers(ids).capitalize()} {verb} running, but {verb} in no ISR"
-    cause = _describe_protocol(roll, state, min(ids))
-    if not cause and ids & state.without_metadata:
-        cause = f"No metadata has arrived there. {describe_metadata_causes(state)}"
-    cause = cause or on_lag or "Unless the replicas are still catching up, check the log there"
+    fault = _find_fault(roll, state, ids)
+    cause = fault.advice if fault else UNKNOWN_CAUSE
+    restarted = [node for node in roll.done if node.id in ids]
+    if fault:
+        for node in restarted:
+            roll.restart_again_on_resume(node, fault.reason)
     if alone := find_isolated(state, ids):
         return (
             f"{finding} as a follower. {cause}. After the fix, wait for the ISRs to recover. A "
             f"restart before that takes {counted(len(alone), 'partition')} OFFLINE "
             f"({by_topic(alone)}), so the tool does not do it. If the fix needs one, do it by hand"
         )
-    is_in_resume_command = len(ids) == 1 and ids <= {node.id for node in roll.done}
-    if is_in_resume_command:
+    if fault is None:
+        return f"{finding}. {cause}. If the fix needs a restart, {describe_first_restart(ids)}"
+    if len(ids) == 1 and restarted:
         return f"{finding}. {cause}. Fix the cause on every host before you resume"
     return f"{finding}. {cause}. After the fix, {describe_first_restart(ids)}"
+
+
+def _find_fault(roll: Roll, state: ClusterState, ids: frozenset[int]) -> _Fault | None:
+    """Return what shows that these brokers outside the ISRs are more than slow, if anything."""
+    if advice := _describe_protocol(roll, state, min(ids)):
+        return _Fault(advice, reason=f"it needs the corrected {PROTOCOL}")
+    if ids & state.without_metadata:
+        advice = f"No metadata has arrived there. {describe_metadata_causes(state)}"
+        return _Fault(advice, reason="it has no metadata")
+    if ids <= roll.watch.out_of_sync.fetches.stopped_followers(roll.clock.now()):
+        advice = "The replicas have not advanced while their leaders did, so check the log there"
+        return _Fault(advice, reason="its replicas have stopped fetching")
+    return None
 
 
 def _describe_protocol(roll: Roll, state: ClusterState, broker_id: int) -> str:

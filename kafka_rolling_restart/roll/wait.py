@@ -35,6 +35,7 @@ LOST_LEADERSHIPS = 3  # the run stops if a restarted broker loses its leadership
 BROKEN_STREAKS = 2  # after so many, a wait checks for crashes whenever the cluster is healthy again
 LONG_CATCH_UP_S = 3 * 3600.0  # a longer estimate gets a warning
 RELIABLE_ESTIMATE_S = 120.0  # replication may start slowly, so earlier estimates get no warning
+GROWING_LAG = "The lag is growing, so waiting is unlikely to help"
 CHECK_LAG = "Check the logs, the network and the disks of the lagging brokers"
 
 
@@ -134,10 +135,12 @@ def wait_for_health(
         text = f"the cluster was not healthy for {limit}: {error}"
         failed_disks = describe_failed_disks(roll.watch.last_state)
         if clients and (advice := clients.advice()):
-            raise EndedEarly(_join(text, failed_disks, advice), code=STALLED) from error
+            text = _join(text, failed_disks, advice, _describe_throttles(roll))
+            raise EndedEarly(text, code=STALLED) from error
         had_blips = roll.blips.count - earlier_blips >= FREQUENT
         cause = _join(failed_disks, replication.describe_outage(roll, roll.watch.last_state))
         cause = cause or _advice_on_lag(roll, catch_up, error.was_cut_short)
+        cause = _join(cause, _describe_throttles(roll))
         raise _never_healthy(roll, text, verdicts, had_blips, cause) from error
     if not open_checks.close(roll):  # the cluster is unhealthy for as long as a loss is suspected
         wait_for_health(roll, rule, postponed, before_streak, will_be_repeated)
@@ -217,25 +220,23 @@ def _warn_of_long_catch_up(roll: Roll, catch_up: CatchUp) -> bool:
 
 
 def _advice_on_lag(roll: Roll, catch_up: CatchUp, was_cut_short: bool) -> str:
-    """Return sentences about the lagging replicas after a failed wait, or "" if nothing is known.
-    If a broker needs another restart, add it to the resume command."""
-    if not roll.watch.under_replicated:
+    """Return sentences about the lagging replicas after a failed wait, other than those about
+    throttles, or "" if nothing is known."""
+    topics = {partition.topic for partition in roll.watch.under_replicated}
+    if not topics:
         return ""
-    throttles = _describe_throttles(roll)
-    advice = throttles
+    throttled = roll.registry.leftover_throttles(sorted(topics)).keys()
+    advice = ""
     if catch_up.growth and catch_up.description:
-        advice = _join("The lag is growing, so waiting is unlikely to help", throttles or CHECK_LAG)
+        advice = _join(GROWING_LAG, "" if throttled else CHECK_LAG)
     elif was_cut_short:
-        text = (
+        return (
             "Replicas were catching up, but that does not extend the wait after the maintenance "
             "window (--until). Wait until all are in sync before you continue"
         )
-        return _join(text, throttles)
-    topics = {partition.topic for partition in roll.watch.under_replicated}
-    if throttles and topics <= roll.registry.leftover_throttles(sorted(topics)).keys():
+    if topics <= throttled:
         return advice  # the throttles explain all of the lag, and their removal needs no restart
-    replication.repeat_restart_outside_isr(roll)
-    return replication.describe_outside_isr(roll, advice) or advice
+    return replication.advise_on_outside_isr(roll, advice)
 
 
 def _join(*sentences: str) -> str:

@@ -8,7 +8,7 @@ restarts helps such a partition, so its brokers are only stopped one at a time.
 Both become a `Limit`: the number of these brokers that may be stopped together.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -17,6 +17,10 @@ from kafka_rolling_restart.model.cluster_state import Placement, Replicas, Topic
 from kafka_rolling_restart.model.verdict import Problem, Reason, some
 from kafka_rolling_restart.text import quoted
 
+USERS_OF_INTERNAL_TOPICS = {
+    "__consumer_offsets": "CONSUMER GROUPS",
+    "__transaction_state": "TRANSACTIONS",
+}
 IMPACT_UNKNOWN = "availability-unknown"
 
 
@@ -194,7 +198,7 @@ def topic_impact(placement: Placement, plan: Collection[Broker]) -> list[Problem
         text = (
             f"{counted(len(unavailable), 'topic')} will be partly unavailable while a broker is "
             "down, because of partitions with a single replica: "
-            f"{some(', ', unavailable, 'topics')}. To prevent this, add replicas with "
+            f"{list_harmed_topics(unavailable)}. To prevent this, add replicas with "
             "`kafka-reassign-partitions.sh`"
         )
         problems.append(Problem(text, code="topics-unavailable"))
@@ -204,11 +208,20 @@ def topic_impact(placement: Placement, plan: Collection[Broker]) -> list[Problem
             f"{counted(len(refusing), 'topic')} will reject writes with acks=all while a broker is "
             "down, and consumers will get no new messages (Kafka 3.7 and later), because they have "
             "no more replicas than min.insync.replicas: "
-            f"{some(', ', [topic_name for topic_name, _ in refusing], 'topics')}. To prevent this, "
+            f"{list_harmed_topics([topic_name for topic_name, _ in refusing])}. To prevent this, "
             f"{how_to_keep_writes(name, highest_minimum)}"
         )
         problems.append(Problem(text, code="writes-refused"))
     return problems
+
+
+def list_harmed_topics(topics: Sequence[str]) -> str:
+    """List topics that reject writes. An internal topic among them also harms all other topics."""
+    text = some(", ", topics, "topics")
+    for topic, users in USERS_OF_INTERNAL_TOPICS.items():
+        if topic in topics:
+            text += f". Without {topic}, {users} STALL ON EVERY TOPIC"
+    return text
 
 
 def how_to_keep_writes(topic_name: str, min_in_sync: int) -> str:

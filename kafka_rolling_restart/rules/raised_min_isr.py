@@ -12,12 +12,15 @@ from kafka_rolling_restart.model.broker import counted
 from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.cluster_state import Placement
 from kafka_rolling_restart.model.next_settings import NextSettings
-from kafka_rolling_restart.model.verdict import Problem, some
-from kafka_rolling_restart.rules.availability import how_to_keep_writes, never_tolerates
+from kafka_rolling_restart.model.verdict import Problem
+from kafka_rolling_restart.rules.availability import (
+    how_to_keep_writes,
+    list_harmed_topics,
+    never_tolerates,
+)
 from kafka_rolling_restart.rules.settings import find_override, in_effect
 
 SETTING = "min.insync.replicas"
-OFFSETS_TOPIC = "__consumer_offsets"
 # Apache Kafka before 3.7, and the same releases of Confluent Platform, which are those before 7.7
 WITHOUT_CAP = re.compile(r"[0-2][.]|3[.][0-6][.]|([56][.]\d+|7[.][0-6])[.]\d+-c")
 
@@ -62,10 +65,8 @@ def find_permanent_harm(
         return None
     effect = (
         "will reject writes with acks=all PERMANENTLY, because Kafka before 3.7 requires that many "
-        f"replicas even of a partition that has fewer: {some(', ', list(topics), 'topics')}"
+        f"replicas even of a partition that has fewer: {list_harmed_topics(list(topics))}"
     )
-    if OFFSETS_TOPIC in topics:
-        effect += f". Without {OFFSETS_TOPIC}, EVERY CONSUMER GROUP STOPS"
     return _describe(change, topics, effect)
 
 
@@ -78,7 +79,7 @@ def find_harm_during_restarts(
         return None
     effect = (
         "will reject writes with acks=all while another broker is down, and consumers will get no "
-        f"new messages (Kafka 3.7 and later): {some(', ', list(topics), 'topics')}"
+        f"new messages (Kafka 3.7 and later): {list_harmed_topics(list(topics))}"
     )
     return _describe(change, topics, effect)
 

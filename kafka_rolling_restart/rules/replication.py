@@ -1,9 +1,10 @@
 """Running brokers that do not replicate, as the state of the partitions shows them. Pure functions.
 
 - A broker *without metadata* serves nothing, although the ISRs may look complete.
-- An *isolated* broker is the only in-sync replica of its partitions, because the others cannot
-  fetch from it. Its stop would take those partitions offline.
-- A broker *outside the ISRs* cannot fetch from the others. It may need a fix and a restart.
+- An *isolated* broker is the only in-sync replica of all partitions that it leads, because the
+  others cannot fetch from it. Its stop would take those partitions offline.
+- A broker *outside the ISRs* is slow, or cannot fetch from the others. In the second case, it may
+  need a fix and a restart.
 """
 
 from collections.abc import Collection
@@ -44,16 +45,21 @@ def advise_on_metadata(state: ClusterState | None) -> str:
     ids = find_without_metadata(state)
     if state is None or not ids:
         return ""
-    return (
-        f"WRITES FAIL on the partitions of {some_brokers(ids)} for as long as the metadata is "
-        f"missing. {describe_metadata_causes(state)}, and then restart it by hand"
-    )
+    advice = f"{describe_metadata_causes(state)}, and then restart it by hand"
+    if with_replicas := ids - state.without_replicas:
+        return (
+            f"WRITES FAIL on the partitions of {some_brokers(with_replicas)} for as long as the "
+            f"metadata is missing. {advice}"
+        )
+    return advice
 
 
 def describe_metadata_causes(state: ClusterState) -> str:
     text = f"Check the log of {name_controller(state)}"
     if command := state.new_controller_command:
         text += f". If it has stopped working, elect another controller: `{command}`"
+    if state.new_controller_needs:
+        text += f" ({state.new_controller_needs})"
     return f"{text}. If a broker denies its requests instead, correct that broker's super.users"
 
 
@@ -71,12 +77,14 @@ def find_isolated(state: ClusterState | None, broker_ids: Collection[int]) -> li
 def find_isolated_brokers(
     state: ClusterState, running: Collection[int], recovering: Collection[int]
 ) -> frozenset[int]:
-    """Return the ``running`` brokers that at least two others have stopped following. A single
-    follower may have a fault of its own, and one that is ``recovering`` is expected to lag."""
+    """Return the ``running`` brokers that have no in-sync follower, and that at least two others
+    have stopped following. A single follower may have a fault of its own, and one that is
+    ``recovering`` is expected to lag."""
+    leaders = state.without_followers.intersection(running)
     followers: dict[int, set[int]] = {}
-    for partition in (*state.under_replicated, *state.in_grace):
-        if partition.leader in running and len(partition.isr) == 1:
-            followers.setdefault(partition.isr[0], set()).update(missing(partition))
+    for partition in state.under_replicated:
+        if partition.leader in leaders:
+            followers.setdefault(partition.leader, set()).update(missing(partition))
     expected_to_follow = set(running).difference(recovering)
     # These follow no broker at all, so their leaders are not to blame. One that has also lost its
     # own followers shows a fault between all brokers instead.

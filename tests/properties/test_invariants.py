@@ -18,8 +18,10 @@ from tests.properties.invariants import INVARIANTS, SimulatedRun, invariant_hold
 from tests.simulation.schedule import Schedule
 from tests.simulation.strategies import (
     BENIGN_SCHEDULES,
+    GOOD_SCHEDULES,
     KILLED_SCHEDULES,
 )
+from tests.simulation.world import World
 from tests.support.worlds.random_schedules import (
     DEFAULT_EXAMPLES,
     EXAMPLES,
@@ -105,3 +107,10 @@ def test_one_signal_leaves_no_broker_down_if_start_commands_work(schedule: Sched
 def test_a_kill_at_any_moment_never_leaves_a_broker_down(schedule: Schedule) -> None:
     run = SimulatedRun(schedule)
     assert run.result.eventually_up == {server.id for server in run.world.servers}
+
+
+@seed(SEED)
+@settings(simulation_settings, max_examples=EXAMPLES or DEFAULT_EXAMPLES)
+@given(GOOD_SCHEDULES)
+def test_good_roll_has_no_urgent_warning_although_followers_lag(schedule: Schedule) -> None:
+    assert World(schedule).run_quietly() == (0, "")

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 BLIP_S = (5.0, 15.0)
 GC_S = (1.0, 4.0)
 REASSIGNMENT_S = (1.0, 5.0)
+SLOW_LEADER_S = (25.0, 55.0)
 STALL_S = (0.5, 3.0)
 NEW_TOPIC_S = 20.0  # how long a short-lived topic exists
 # The number of partitions on which each broker has to catch up. They share a fetcher, so they all
@@ -51,6 +52,9 @@ class BackgroundPartition:
             node for node in self.assigned if node in in_sync and node not in self.out_of_sync
         )
 
+    def log_end(self, node_id: int, leader_end: int) -> int:
+        return leader_end - self.lag if node_id in self.out_of_sync else leader_end
+
     def as_topic(self, in_sync: frozenset[int]) -> Topic:
         replicas = Replicas(tuple(sorted(self.assigned)), tuple(sorted(self.isr(in_sync))))
         return Topic(self.topic, (replicas,))
@@ -64,6 +68,14 @@ class BackgroundPartition:
 class PartitionOnFailedDisk(BackgroundPartition):
     def as_partition(self, in_sync):
         return replace(super().as_partition(in_sync), offline_replicas=self.out_of_sync)
+
+
+@dataclass(frozen=True)
+class CutOffPartition(BackgroundPartition):
+    """A partition whose replicas outside the ISR fetch nothing."""
+
+    def log_end(self, node_id, leader_end):
+        return 0 if node_id in self.out_of_sync else leader_end
 
 
 @lru_cache(4096)
@@ -144,7 +156,8 @@ class Background(StrictAttributes):
             # partition with a replica on every broker has the same effect.
             everywhere = BackgroundPartition("everywhere", self._ids)
             others = (*self._blips(moment), *self._reassignments(moment), *self._catch_ups(moment))
-            self._cache = moment, [everywhere, *others, *self._new_topics(moment)]
+            later = (*self._new_topics(moment), *self._slow_leaders(moment))
+            self._cache = moment, [everywhere, *others, *later]
         return self._cache[1]
 
     def _blips(self, at: float) -> Iterator[BackgroundPartition]:
@@ -160,6 +173,19 @@ class Background(StrictAttributes):
             yield BackgroundPartition(
                 f"blip{slot}", assigned, assigned[-1:] if at < ends_at else ()
             )
+
+    def _slow_leaders(self, at: float) -> Iterator[BackgroundPartition]:
+        """Yield the partitions of a leader that loses two followers for a while. They keep
+        fetching, but fall behind. It has one partition with three replicas, or two with two."""
+        every_s = self._load.slow_leader_every_s if len(self._ids) > 2 else 0.0
+        for slot, began, ends_at, choice in self._events("slow", every_s, SLOW_LEADER_S, at, 0.2):
+            leader, *followers = self._adjacent_brokers(choice, count=3)
+            lag = round((at - began) * RECORDS_PER_S / 2)
+            groups = [followers] if slot % 2 else [[follower] for follower in followers]
+            for number, group in enumerate(groups):
+                out_of_sync = tuple(group) if at < ends_at else ()
+                name = f"slow{slot}.{number}"
+                yield BackgroundPartition(name, (leader, *group), out_of_sync, lag=lag)
 
     def _reassignments(self, at: float) -> Iterator[BackgroundPartition]:
         every_s = self._load.reassignment_every_s if len(self._ids) > 3 else 0.0

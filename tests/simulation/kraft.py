@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cache, cached_property
 from heapq import heapify, heappop, heappush
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from kafka_rolling_restart.model.broker import Broker
@@ -23,7 +24,9 @@ from kafka_rolling_restart.registry.kafka.client import (
     Minimums,
     Nodes,
     Reassignment,
+    outside_isr,
     require_brokers,
+    without_followers,
 )
 from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.access import KafkaAccess
@@ -71,10 +74,6 @@ class MetadataSnapshot:
         names = ("members", "in_zookeeper_mode", "serving", "in_sync")
         return all(getattr(self, name) == getattr(other, name) for name in names)
 
-    @property
-    def outside_isr(self) -> frozenset[int]:
-        return frozenset(self._ids) - self.in_sync
-
     @cached_property
     def partitions(self) -> tuple[Replicas, ...]:
         return tuple(
@@ -83,7 +82,11 @@ class MetadataSnapshot:
         )
 
     @cached_property
-    def under_replicated(self) -> tuple[Partition, ...]:
+    def with_replicas(self) -> frozenset[int]:
+        return frozenset(node for replicas in self.partitions for node in replicas.assigned)
+
+    @cached_property
+    def described(self) -> tuple[Partition, ...]:
         return tuple(
             Partition(
                 "topic",
@@ -93,8 +96,20 @@ class MetadataSnapshot:
                 leader=next(iter(replicas.in_sync), None),
             )
             for number, replicas in enumerate(self.partitions)
-            if replicas.in_sync != replicas.assigned
         )
+
+    @cached_property
+    def under_replicated(self) -> tuple[Partition, ...]:
+        return tuple(item for item in self.described if item.isr != item.replicas)
+
+
+def _as_response(partitions: Sequence[Partition]) -> list[SimpleNamespace]:
+    """Return the leaders and ISRs of partitions like the topics of a Metadata response."""
+    states = [
+        SimpleNamespace(leader_id=-1 if item.leader is None else item.leader, isr_nodes=item.isr)
+        for item in partitions
+    ]
+    return [SimpleNamespace(partitions=states)]
 
 
 def _assign_replicas(ids: list[int], replication_factor: int) -> list[tuple[int, ...]]:
@@ -306,6 +321,7 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
             described = [partition.as_partition(snapshot.in_sync) for partition in background]
             lagging = [partition for partition in described if partition.isr != partition.replicas]
             under_replicated = (*snapshot.under_replicated, *lagging)
+            topics = _as_response([*snapshot.described, *described] if under_replicated else ())
             clients = self._world.clients
             metadata = Metadata(
                 len(snapshot.partitions) + len(background),
@@ -314,7 +330,9 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
                 topics=self._topics(node) if with_placement else (),
                 led_by_others=clients.led_by_others(preferred) if clients and preferred else (),
                 coordinators=frozenset(sorted(snapshot.in_sync)[:COORDINATORS]),
-                outside_isr=snapshot.outside_isr,
+                outside_isr=outside_isr(topics, under_replicated),
+                without_followers=without_followers(topics, under_replicated),
+                with_replicas=snapshot.with_replicas,
             )
         if self._load.metadata_decoding_s:
             self._sleep_or_time_out(self._load.metadata_decoding_s, until)
@@ -350,8 +368,8 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
             offsets = {}
             for partition in self._background_partitions(node):
                 if partition.topic in topics:
-                    lag = partition.lag if node.id in partition.out_of_sync else 0
-                    offsets[f"{partition.topic}-0"] = 0 if earliest else leader_offset - lag
+                    end = partition.log_end(node.id, leader_offset)
+                    offsets[f"{partition.topic}-0"] = 0 if earliest else end
             return offsets
 
     def log_sizes(

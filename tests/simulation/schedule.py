@@ -245,6 +245,7 @@ class BackgroundLoad(CompactRepr):
     seed: int = 0
     isr_blip_every_s: float = 0.0  # a follower leaves the ISR of one partition for 5 to 15 s
     same_partition: bool = False  # every blip affects the same partition
+    slow_leader_every_s: float = 0.0  # two followers of one leader lag for 25 to 55 s
     gc_pause_every_s: float = 0.0  # each broker pauses for 1 to 4 s
     # The interval between partition reassignments, each of which lasts 1 to 5 s.
     reassignment_every_s: float = 0.0

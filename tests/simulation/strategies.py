@@ -16,6 +16,7 @@ from tests.simulation.schedule import (
     KRAFT,
     OTHER_NODE,
     OWN_NODE,
+    ZOOKEEPER,
     BackgroundLoad,
     BrokerBehaviour,
     CommandBehaviour,
@@ -565,6 +566,25 @@ def busy(schedules: st.SearchStrategy[Schedule]) -> st.SearchStrategy[Schedule]:
         one_of(60.0, 0.0),
         one_of(False, False, True),
     )
+
+
+# Nothing fails, but the cluster is busy, and leaders lose two followers for a while.
+GOOD_SCHEDULES = st.builds(
+    _with_background_load,
+    st.builds(
+        Schedule,
+        registry=one_of(KRAFT, ZOOKEEPER),
+        has_usable_listener=st.just(True),
+        brokers=st.lists(
+            st.builds(BrokerBehaviour, catch_up_s=TIMINGS["catch_up_s"]), min_size=3, max_size=4
+        ).map(tuple),
+        unhealthy_time_limit_s=st.just(600.0),
+        replication_factor=one_of(0, 3),
+    ),
+    BACKGROUND_LOADS.map(lambda load: replace(load, slow_leader_every_s=120.0)),
+    one_of(0.0, 120.0),
+    st.just(False),
+)
 
 
 # Quorums of one or two voters, which are restarted with --allow-downtime.

@@ -229,7 +229,10 @@ class Brokers:
         self._knows_moves = knows_moves
         offline = _union(answer.offline for answer in answers)
         # a broker that only receives the new replicas of a reassignment is not outside the ISRs
-        assigned = frozenset(node for item in (*behind, *offline) for node in item.replicas)
+        assigned = frozenset[int]().union(
+            *(_established_replicas(partition, moving) for partition in (*behind, *offline))
+        )
+        with_replicas = chain.from_iterable(answer.with_replicas for answer in answers)
         return ClusterState(
             asked_at=0,  # `state` sets both times
             answered_at=0,
@@ -238,6 +241,10 @@ class Brokers:
             under_replicated=tuple(behind),
             offline=offline,
             outside_isr=assigned.intersection(*(answer.outside_isr for answer in answers)),
+            without_followers=frozenset.intersection(
+                *(answer.without_followers for answer in answers)
+            ),
+            without_replicas=frozenset(self.addresses).difference(with_replicas),
             unlisted=frozenset(chain.from_iterable(answer.unlisted for answer in answers)),
             loading=tuple(sorted(loading)),
             loading_reasons=tuple(loading.items()),
@@ -463,6 +470,12 @@ def _only_new_replicas_lag(partition: Partition, moving: Reassignments) -> bool:
     move = moving.get(_key(partition))
     missing = set(partition.replicas) - set(partition.isr)
     return move is not None and missing <= set(move.adding)
+
+
+def _established_replicas(partition: Partition, moving: Reassignments) -> set[int]:
+    """Return the brokers that hold a partition, without those to which a reassignment adds it."""
+    move = moving.get(_key(partition))
+    return set(partition.replicas).difference(move.adding if move else ())
 
 
 def _merge_topics(answers: Iterable[tuple[Topic, ...]]) -> Iterable[Topic]:

@@ -123,6 +123,8 @@ class Metadata:
     # the brokers that have offline replicas, and that the response does not list as running
     unlisted: frozenset[int] = frozenset()
     outside_isr: frozenset[int] = frozenset()  # see `ClusterState`
+    without_followers: frozenset[int] = frozenset()  # see `ClusterState`
+    with_replicas: frozenset[int] = frozenset()  # the brokers to which a partition is assigned
 
 
 class Reassignment(NamedTuple):
@@ -294,8 +296,10 @@ class KafkaClient:
             require_brokers(address, answer.brokers)
             under_replicated, offline, led_by_others = [], [], []
             coordinators = set()
+            with_replicas = set()
             for topic in answer.topics:
                 for partition in topic.partitions:
+                    with_replicas.update(partition.replica_nodes)
                     if topic.name == INTERNAL_TOPIC:
                         coordinators.add(partition.leader_id)
                     if len(partition.isr_nodes) < len(partition.replica_nodes):
@@ -325,7 +329,9 @@ class KafkaClient:
                 coordinators=frozenset(coordinators),
                 leadership=_leadership(answer.topics, preferred) if preferred else {},
                 unlisted=with_offline_replicas - {broker.node_id for broker in answer.brokers},
-                outside_isr=_outside_isr(answer.topics, [*under_replicated, *offline]),
+                outside_isr=outside_isr(answer.topics, [*under_replicated, *offline]),
+                without_followers=without_followers(answer.topics, under_replicated),
+                with_replicas=frozenset(with_replicas),
             )
 
     def replicas(
@@ -633,7 +639,7 @@ def _partition(topic: str, state: Any) -> Partition:
     )
 
 
-def _outside_isr(topics: Sequence[Any], lagging: Sequence[Partition]) -> frozenset[int]:
+def outside_isr(topics: Sequence[Any], lagging: Sequence[Partition]) -> frozenset[int]:
     """Return the brokers that the ``lagging`` partitions wait for, and that are an in-sync follower
     of none. Leading proves nothing: a broken broker also leads its share of each new topic."""
     ids = {
@@ -648,6 +654,19 @@ def _outside_isr(topics: Sequence[Any], lagging: Sequence[Partition]) -> frozens
         for partition in topic.partitions:
             if partition.leader_id >= 0:  # an offline partition keeps its last ISR
                 ids -= set(partition.isr_nodes) - {partition.leader_id}
+    return frozenset(ids)
+
+
+def without_followers(topics: Sequence[Any], lagging: Sequence[Partition]) -> frozenset[int]:
+    """Return the leaders of the ``lagging`` partitions that have no in-sync follower on any
+    partition that they lead."""
+    ids = {partition.leader for partition in lagging if partition.leader is not None}
+    for topic in topics:
+        if not ids:
+            break
+        for partition in topic.partitions:
+            if len(partition.isr_nodes) > 1:
+                ids.discard(partition.leader_id)
     return frozenset(ids)
 
 

@@ -11,7 +11,7 @@ from functools import partial
 from typing import NamedTuple
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.model.cluster_state import Lag, Partition, ReplicaId
+from kafka_rolling_restart.model.cluster_state import Lag, LogEnds, Partition, ReplicaId
 from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 
@@ -71,19 +71,20 @@ def measure_lag(
     logs = clock.in_parallel({broker_id: partial(read_logs, broker_id) for broker_id in hosted})
     lags = {}
     for partition, leader, follower in lagging:
-        lag = _lag(str(partition), logs[leader], logs[follower])
+        lag = _lag(str(partition), leader, logs[leader], logs[follower])
         if lag is not None:
             lags[str(partition), follower] = lag
     return lags
 
 
-def _lag(name: str, leader: Logs, follower: Logs) -> Lag | None:
+def _lag(name: str, leader_id: int, leader: Logs, follower: Logs) -> Lag | None:
     if name not in leader.ends or name not in follower.ends:
         return None
+    ends = LogEnds(follower.ends[name], leader.ends[name], leader_id)
     # Not limited to what the leader still has: its retention must not look like progress. The
     # follower may appear to be ahead, because it responded later or has yet to truncate its log.
-    records = max(leader.ends[name] - follower.ends[name], 0)
+    records = max(ends.leader - ends.follower, 0)
     if name not in leader.starts or name not in leader.sizes:
-        return Lag(records)
-    retained = max(leader.ends[name] - leader.starts[name], 1)
-    return Lag(records, leader.sizes[name] * min(records, retained) // retained)
+        return Lag(records, ends=ends)
+    retained = max(ends.leader - leader.starts[name], 1)
+    return Lag(records, leader.sizes[name] * min(records, retained) // retained, ends)

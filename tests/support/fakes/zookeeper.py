@@ -9,6 +9,7 @@ from kazoo.exceptions import NoNodeError
 from kafka_rolling_restart.model.cluster_state import ClusterState
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
 from kafka_rolling_restart.registry.zookeeper import ZooKeeper
+from kafka_rolling_restart.settings.access import ZooKeeperAccess
 from tests.simulation.clock import WorldClock
 from tests.support.fakes.kafka import FakeCluster
 from tests.support.strict import StrictAttributes
@@ -19,6 +20,7 @@ class FakeEnsemble(StrictAttributes):
 
     hosts = "127.0.0.1:1"
     timeout = 10.0
+    access = ZooKeeperAccess()
     # Supplied by the tests that take the lock.
     clock: Any
     connected: bool

@@ -23,6 +23,7 @@ CRITICAL_PATHS = (
     "rules/listeners.py",
     "rules/out_of_sync.py",
     "rules/raised_min_isr.py",
+    "rules/replication.py",
     "rules/certificates.py",
     "model/offline_replicas.py",
     "model/severity.py",

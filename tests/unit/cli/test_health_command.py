@@ -695,3 +695,15 @@ def test_another_listener_is_suggested_if_no_metrics_can_be_read(source, is_sugg
     report = health_report(world, "--health", "--metrics", source, *port)
 
     assert ("--listener OUTSIDE" in str(report["warnings"])) == is_suggested
+
+
+def test_broker_without_metadata_gets_the_advice_on_the_controller() -> None:
+    world = make_world(ZOOKEEPER)
+    client = world.registry._kafka.client
+    client.has_metadata = lambda address, _timeout: client._node_at(address).id != 4
+    world.registry._kafka.first_metadata._confirmed.clear()
+
+    report = health_report(world, "--health")
+
+    (warning,) = report["warnings"]
+    assert "delete /controller" in warning["text"]

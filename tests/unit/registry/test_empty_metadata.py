@@ -8,7 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.registry.kafka.client import Reassignment
 from kafka_rolling_restart.rules.health import judge_cluster
+from kafka_rolling_restart.rules.replication import advise_on_metadata
 from tests.support.fakes.kafka import FakePartition
 from tests.support.fakes.zookeeper import ZooKeeperHarness, register_brokers
 
@@ -163,6 +165,65 @@ def test_only_an_in_sync_follower_is_in_an_isr(harness, other_partition, outside
     harness.kafka.set_state(topics={"t": (lagging,), "u": (other_partition,)})
 
     assert harness.state().outside_isr == outside_isr
+
+
+@pytest.mark.parametrize(
+    ("other_partition", "without_followers"),
+    [
+        (FakePartition((1, 2), isr=(1, 2), leader=1), set()),
+        (FakePartition((1, 2, 3), isr=(1, 2), leader=1), set()),
+        (FakePartition((1, 2), isr=(1, 2), leader=2), {1}),
+        (FakePartition((1,), isr=(1,), leader=1), {1}),
+    ],
+)
+def test_leader_has_followers_if_any_of_its_partitions_has_one_in_sync(
+    harness, other_partition, without_followers
+):
+    alone = FakePartition((1, 2, 3), isr=(1,), leader=1)
+    harness.kafka.set_state(topics={"t": (alone,), "u": (other_partition,)})
+
+    assert harness.state().without_followers == without_followers
+
+
+def test_broker_is_blamed_only_if_all_sources_agree(harness):
+    alone = FakePartition((1, 2, 3), isr=(1,), leader=1)
+    harness.kafka.set_state(topics={"t": (alone,)})
+    assert (harness.state().outside_isr, harness.state().without_followers) == ({2, 3}, {1})
+
+    harness.kafka.set_state(2, topics={"t": (FakePartition((1, 2, 3), isr=(1, 2), leader=1),)})
+    assert (harness.state().outside_isr, harness.state().without_followers) == ({3}, set())
+
+
+@pytest.mark.parametrize(("isr", "outside_isr"), [((1,), {2}), ((1, 2), set())])
+def test_broker_that_only_receives_a_new_replica_is_not_outside_the_isrs(harness, isr, outside_isr):
+    harness.kafka.set_state(topics={"t": (FakePartition((1, 2, 3), isr=isr, leader=1),)})
+    harness.brokers.client.reassignments = lambda *_: {("t", 0): Reassignment((3,), ())}
+
+    assert harness.state().outside_isr == outside_isr
+
+
+@pytest.mark.parametrize(("replicas", "do_writes_fail"), [((1, 2), False), ((1, 3), True)])
+def test_writes_are_said_to_fail_only_on_a_broker_with_partitions(
+    harness, replicas, do_writes_fail
+):
+    harness.kafka.set_state(topics={"t": (FakePartition(replicas, isr=replicas, leader=1),)})
+    start_again(harness, 3, **BEFORE_FIRST_UPDATE)
+
+    advice = advise_on_metadata(harness.state())
+
+    assert "delete /controller" in advice
+    assert ("WRITES FAIL" in advice) is do_writes_fail
+
+
+def test_command_for_a_secured_zookeeper_says_what_it_needs(harness):
+    start_again(harness, 3, **BEFORE_FIRST_UPDATE)
+    assert "JAAS" not in advise_on_metadata(harness.state())
+
+    harness.ensemble.access = SimpleNamespace(tls=True, login=True)
+    advice = advise_on_metadata(harness.state())
+
+    assert "zookeeper-shell.sh 127.0.0.1:1 -zk-tls-config-file FILE delete /controller" in advice
+    assert "JAAS" in advice
 
 
 def test_another_broker_lists_the_topics(harness):

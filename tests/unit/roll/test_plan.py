@@ -85,7 +85,7 @@ def test_options_select_and_order_the_nodes(settings, ids) -> None:
     [
         ({"skip": 4}, UsageError, "--skip 4 is too many"),
         ({"broker_ids": [3]}, UsageError, "--broker-ids: 3 is not registered. Registered: 1, 2, 5"),
-        ({"broker_ids": [3]}, UsageError, "A hung process must be stopped"),
+        ({"broker_ids": [3]}, UsageError, "wait if it is recovering its logs"),
         ({"broker_ids": [1, 101]}, UsageError, "--roles excludes controller 101. Use --roles"),
         ({"exclude": [3]}, UsageError, "--exclude: 3 is not registered"),
         ({"active_controller_for_last": True}, Refused, "no active controller right now"),

@@ -1,13 +1,17 @@
 """Examples of which brokers may be stopped together. Property tests cover the general rule."""
 
+import re
+
 import pytest
 
+from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import Placement, Replicas, Topic
 from kafka_rolling_restart.rules.availability import (
     blocking_partitions,
     limits,
     never_tolerates,
     other_in_sync_brokers,
+    topic_impact,
     without,
 )
 
@@ -217,3 +221,20 @@ def test_replica_that_is_about_to_be_removed_may_be_stopped_with_another():
 @pytest.mark.parametrize(("brokers", "expected"), [((1,), {}), ((1, 2), {(1, 2): 1})])
 def test_partition_limits_a_batch_only_if_some_of_its_brokers_must_stay(brokers, expected):
     assert limits(placement_of(Replicas(brokers, in_sync=brokers), min_in_sync=1)) == expected
+
+
+@pytest.mark.parametrize("replicas", [(1,), (1, 2)])
+@pytest.mark.parametrize(
+    ("name", "users"),
+    [
+        ("__consumer_offsets", ["CONSUMER GROUPS"]),
+        ("__transaction_state", ["TRANSACTIONS"]),
+        ("t", []),
+    ],
+)
+def test_harm_to_an_internal_topic_is_said_to_reach_every_topic(name, users, replicas):
+    topic = Topic(name, (Replicas(replicas, replicas),), min_in_sync=2)
+
+    (problem,) = topic_impact(Placement((topic,)), [Broker(1, "n1")])
+
+    assert re.findall(", ([A-Z ]+) STALL ON EVERY TOPIC", problem.text) == users

@@ -115,5 +115,5 @@ def test_warning_has_the_cause_the_topics_and_a_fix():
 def test_permanent_harm_to_the_offsets_topic_stops_every_group(name):
     harm, _ = harms_of(RaisedMinIsr(1, 2, is_capped=False), topic(name, (1,)))
 
-    assert ("EVERY CONSUMER GROUP STOPS" in harm.text) == (name == "__consumer_offsets")
+    assert ("CONSUMER GROUPS STALL ON EVERY TOPIC" in harm.text) == (name == "__consumer_offsets")
     assert harm.text.endswith("min.insync.replicas=1`")

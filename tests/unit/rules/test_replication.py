@@ -31,15 +31,17 @@ ALONE = partition((1, 2, 3), isr=(1,))
             (),
             {1},
         ),
-        ({"under_replicated": (partition((1, 2, 3, 4), (1, 4)),)}, {*RUNNING, 4}, (), set()),
-        ({"in_grace": (ALONE,), "ignored": (ALONE,)}, RUNNING, (), {1}),
+        ({"under_replicated": (ALONE,), "without_followers": frozenset()}, RUNNING, (), set()),
+        ({"in_grace": (ALONE,), "ignored": (ALONE,)}, RUNNING, (), set()),
         ({"ignored": (ALONE,)}, RUNNING, (), set()),  # the operator has accepted it
     ],
 )
 def test_broker_is_isolated_if_two_running_brokers_do_not_follow_it(
     fields, running, recovering, isolated
 ):
-    assert find_isolated_brokers(ClusterState(0, 0, **fields), running, recovering) == isolated
+    state = ClusterState(0, 0, **{"without_followers": frozenset([1]), **fields})
+
+    assert find_isolated_brokers(state, running, recovering) == isolated
 
 
 @pytest.mark.parametrize(
@@ -54,7 +56,13 @@ def test_broker_is_isolated_if_two_running_brokers_do_not_follow_it(
 def test_leader_is_not_blamed_for_followers_that_are_stuck(leaders, outside_isr, isolated):
     replicas = {1: (1, 2, 3), 2: (1, 2, 3), 3: (1, 2, 3), 4: (2, 3, 4)}
     partitions = tuple(partition(replicas[leader], (leader,), leader) for leader in leaders)
-    state = ClusterState(0, 0, under_replicated=partitions, outside_isr=frozenset(outside_isr))
+    state = ClusterState(
+        0,
+        0,
+        under_replicated=partitions,
+        outside_isr=frozenset(outside_isr),
+        without_followers=frozenset(leaders),
+    )
 
     assert find_isolated_brokers(state, running={1, 2, 3, 4}, recovering=()) == isolated
 
