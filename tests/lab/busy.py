@@ -64,16 +64,16 @@ class BusyTopic:
     """A topic with one partition on brokers 1, 2 and 3. Only the replica on `FOLLOWER` is subject
     to the throttle, so other topics replicate as usual."""
 
-    def __init__(self, lab: BaseLab, name: str) -> None:
+    def __init__(self, lab: BaseLab, name: str, has_throttle: bool = True) -> None:
         self._lab = lab
+        self._has_throttle = has_throttle
         self.name = name
         self._client = KafkaClient(KafkaAccess(), Clock())
 
     def __enter__(self) -> "BusyTopic":
-        configs = {
-            "follower.replication.throttled.replicas": f"0:{FOLLOWER}",
-            "min.insync.replicas": "1",
-        }
+        configs = {"min.insync.replicas": "1"}
+        if self._has_throttle:
+            configs["follower.replication.throttled.replicas"] = f"0:{FOLLOWER}"
         topic = {"assignments": {0: [LEADER, 2, FOLLOWER]}, "configs": configs}
         with self._lab.admin() as admin:
             admin.create_topics({self.name: topic}, wait_for_metadata=True)

@@ -81,7 +81,7 @@ def test_resume_command_does_not_restart_a_slow_broker_again(boot, tmp_path):
     log = tmp_path / "stopped"
     options = f"--broker-ids {FOLLOWER},2 --while-stopped 'echo {{id}} >> {log}; sleep 5'"
 
-    with BusyTopic(lab, "busy") as topic:
+    with BusyTopic(lab, "busy", has_throttle=False) as topic:
         with writes(topic, FETCH_RATE * 8 // 5, only_if=log.exists):
             stopped = run(lab, f"{options} --unhealthy-time-limit 60", ExitCode.ENDED_EARLY)
         resumed = run_printed_command(stopped.commands[-1], lab.env, 600)
