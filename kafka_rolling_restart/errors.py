@@ -4,6 +4,8 @@ from collections.abc import Callable, Iterable
 from enum import IntEnum
 from typing import Protocol
 
+from kafka_rolling_restart.incident import Incident
+
 
 class ExitStatus(IntEnum):
     """The exit statuses (see README.rst). Scripts depend on them: a number is never reused."""
@@ -22,7 +24,7 @@ class RollingRestartError(Exception):
 
     ``code`` is its name in the list of codes (troubleshooting.rst). ``node_ids`` are the nodes
     for which the message says what to do, and ``parts`` the errors whose messages it includes.
-    ``steps`` are printed below it, as comments.
+    The steps of its ``incidents`` and ``suspicions`` are printed below it.
     """
 
     status: int = ExitStatus.DEFECT
@@ -34,12 +36,14 @@ class RollingRestartError(Exception):
         code: str = "",
         node_ids: Iterable[int] = (),
         parts: Iterable["RollingRestartError"] = (),
-        steps: Iterable[str] = (),
+        incidents: Iterable[Incident] = (),
+        suspicions: Iterable[Incident] = (),
     ) -> None:
         super().__init__(message)
         self.code = code
         self.parts = tuple(parts)
-        self.steps = tuple(steps)
+        self.incidents = tuple(incidents)
+        self.suspicions = tuple(suspicions)
         ids_of_parts = [part.node_ids for part in self.parts]
         self.node_ids: frozenset[int] = frozenset(node_ids).union(*ids_of_parts)
 
@@ -69,6 +73,22 @@ class BrokerDown(RollingRestartError):
     """The run ended early, and a broker may be DOWN, or loses data: an operator must act now."""
 
     status = ExitStatus.BROKER_DOWN
+    # The parts of the message, if it has been built by `broker_down`.
+    summary = ""
+    finding = ""
+    advice = ""
+
+
+def broker_down(
+    finding: str, advice: str, *, code: str, node_ids: Iterable[int] = (), summary: str = ""
+) -> BrokerDown:
+    """Return an error whose ``advice`` becomes a step of the incident if it ends the run.
+    ``finding`` ends with a full stop, and begins with the ``summary`` if there is one."""
+    error = BrokerDown(f"{finding} {advice}", code=code, node_ids=node_ids)
+    error.summary = summary
+    error.finding = finding.removesuffix(".")
+    error.advice = advice
+    return error
 
 
 class LockHeld(RollingRestartError):
@@ -97,6 +117,7 @@ class Interrupted(BaseException):
         self.status = 128 + signal_number
         self.name = name
         self.code = "interrupted"
+        self.incidents: tuple[Incident, ...] = ()
 
 
 class ProgramBug(RollingRestartError):
@@ -110,6 +131,7 @@ class RegistryUnavailable(Exception):
     """
 
     is_permanent = False  # whether a retry would fail too
+    incidents: tuple[Incident, ...] = ()  # if one of them is the cause, it replaces the advice
 
     def __init__(
         self, message: str = "", advice: str = "", *, code: str = "registry-unreachable"

@@ -40,6 +40,7 @@ from kafka_rolling_restart.errors import (
     UsageError,
     lock_held_error,
 )
+from kafka_rolling_restart.incident import find_new
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output import logs
@@ -51,9 +52,9 @@ from kafka_rolling_restart.registry.base import Registry, RunLock
 from kafka_rolling_restart.roll import (
     clients,
     crashes,
+    left_down,
     lockouts,
     marker,
-    open_checks,
     plan,
     replication,
 )
@@ -137,13 +138,18 @@ def _outcome(
     except Interrupted as signal:
         return Outcome(signal.status, f"{signal}; no broker was touched", code=signal.code)
     except RollingRestartError as error:
-        return Outcome(int(error.status), str(error), code=error.code, steps=error.steps)
-    except RegistryUnavailable as error:
         return Outcome(
-            ExitStatus.REFUSED,
-            f"{sentence(str(error))} No broker was touched. {error.advice}",
+            int(error.status),
+            str(error),
             code=error.code,
+            incidents=find_new(error.incidents),
+            suspicions=error.suspicions,
         )
+    except RegistryUnavailable as error:
+        text = f"{sentence(str(error))} No broker was touched"
+        if not error.incidents:
+            text += f". {error.advice}"
+        return Outcome(ExitStatus.REFUSED, text, code=error.code, incidents=error.incidents)
     except BaseException as error:  # also SystemExit: no task sets the exit code of a run
         report.traceback(error)
         line = (
@@ -164,7 +170,10 @@ def _run(setup: Setup, report: Report, signals: Signals) -> Outcome:
         for warning in registry.address_warnings():  # the next request may fail because of it
             report.warn(warning.text, code=warning.code, is_urgent=warning.is_urgent)
         controller = registry.controller()
-        with naming_other_run(registry), report.planning():
+        naming_left_down = partial(
+            left_down.adding_to_refusal, registry, setup.hosts.printable_commands_of
+        )
+        with naming_left_down(), naming_other_run(registry), report.planning():
             roll = make_roll(setup, controller, report, signals, Clock())
             _show_plan(setup, roll, controller)
             # 3. The preflight.
@@ -174,7 +183,8 @@ def _run(setup: Setup, report: Report, signals: Signals) -> Outcome:
             if not other_run:
                 _read_marker_again(setup, roll)
                 _recorded_losses(setup, report, roll.clock).check(roll.marker)
-            return check_dry_run(roll, other_run)
+            with naming_left_down():
+                return check_dry_run(roll, other_run)
         # 4. The confirmation and the lock.
         if settings.needs_confirmation and (other_run := registry.lock_holder()):
             raise lock_held_error(other_run)
@@ -208,6 +218,7 @@ def run_with_lock(setup: Setup, roll: Roll) -> Outcome:
         on_overflow = partial(_warn_about_full_marker, roll)
         roll.marker = roll.marker.written_by(write, lock_owner, on_overflow)
         _recorded_losses(setup, roll.report, roll.clock).check(roll.marker)
+        roll.left_down = left_down.find_left_down(roll.marker, setup.hosts.printable_commands_of)
         return run_roll(roll, lock)
 
 
@@ -265,9 +276,7 @@ def run_roll(roll: Roll, lock: RunLock) -> Outcome:
     # brokers that stopped later, or because of another broker's stop command
     if down := [node for node in roll.restarting if node not in roll.marker.nodes]:
         roll.marker.add(down)
-    outcome = open_checks.with_advice(roll, outcome)
-    outcome = lockouts.with_advice(roll, outcome)
-    return replication.with_advice(roll, outcome)
+    return outcome
 
 
 def _restart_plan(roll: Roll) -> None:

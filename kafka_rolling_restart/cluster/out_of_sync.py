@@ -149,7 +149,11 @@ class OutOfSync:
         if now < self._measure_at:
             return False
         names = {name for name, _ in self._oldest}
-        lags = self._registry.lag([p for p in behind if str(p) in names][:MAX_MEASURED_PARTITIONS])
+        oldest = [partition for partition in behind if str(partition) in names]
+        # These show whether a leader that has lost all its followers is only slow.
+        alone = [partition for partition in behind if partition.leader in state.without_followers]
+        measured = dict.fromkeys(oldest[:MAX_MEASURED_PARTITIONS] + alone[:MAX_MEASURED_PARTITIONS])
+        lags = self._registry.lag(list(measured))
         now = self._clock.now()
         self.fetches.note(lags, now)
         lags = {replica: lag for replica, lag in lags.items() if replica in self._oldest}

@@ -4,6 +4,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
+from kafka_rolling_restart.incident import (
+    Incident,
+    Instruction,
+    as_sentences,
+    steps_of,
+    with_steps,
+    with_summaries,
+)
 from kafka_rolling_restart.model.broker import Broker
 
 
@@ -68,4 +76,23 @@ class Outcome:
     code: str = ""  # in docs/reference/troubleshooting.rst
     commands: tuple[str, ...] = ()  # what to run next, each on a line of its own
     may_be_down: tuple[Broker, ...] = ()
-    steps: tuple[str, ...] = ()  # what a person must do, if a command alone would do harm
+    incidents: tuple[Incident, ...] = ()
+    suspicions: tuple[Incident, ...] = ()  # see ``incident.py``
+    resume_step: str = ""  # when to run the resume command, if other steps come first
+
+    @property
+    def line(self) -> str:
+        """The last line: the summaries of the incidents, the message, and the suspicions."""
+        suspected = [suspicion.summary for suspicion in self.suspicions]
+        return as_sentences(with_summaries(self.incidents, self.message), *suspected)
+
+    @property
+    def steps(self) -> tuple[Instruction, ...]:
+        by_kind = sorted([*self.incidents, *self.suspicions], key=lambda incident: incident.kind)
+        last = [Instruction(self.resume_step)] if self.resume_step else []
+        return (*steps_of(by_kind), *last)
+
+    @property
+    def text(self) -> str:
+        """The last line with its steps, for an output that has only one line."""
+        return with_steps(self.line, self.steps)

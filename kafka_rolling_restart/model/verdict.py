@@ -94,7 +94,7 @@ class Verdict:
         if codes.isdisjoint(("under-replicated", "offline-partitions")):
             return ""
         return (
-            " If no broker is down and they never rejoin the ISR, accept them for this run: "
+            "If no broker is down and they never rejoin the ISR, accept them for this run: "
             "--accept-out-of-sync TOPIC[-PARTITION],..."
         )
 

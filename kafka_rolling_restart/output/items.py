@@ -6,6 +6,8 @@ from datetime import datetime
 from enum import IntEnum
 from typing import NamedTuple, Protocol
 
+from kafka_rolling_restart.incident import Incident, Instruction, with_steps
+from kafka_rolling_restart.output.incidents import as_comments
 from kafka_rolling_restart.output.tables import Table
 from kafka_rolling_restart.output.writer import STDOUT, Sink, write
 from kafka_rolling_restart.text import one_line, with_code
@@ -63,12 +65,20 @@ class Entry:
     is_good: bool = False  # the run ended without a problem
     is_urgent: bool = False  # even --quiet prints it
     brief: Brief | None = None
+    steps: tuple[Instruction, ...] = ()
+    incidents: tuple[Incident, ...] = ()  # those that it reports
+
+    @property
+    def full_text(self) -> str:
+        return with_steps(self.text, self.steps)
 
     def __str__(self) -> str:
         at = self.at.isoformat(timespec="seconds")
         names = {Level.DETAIL: "DEBUG", Level.STEP: "INFO", Level.NOTICE: "INFO"}
         level = names.get(self.level, self.level.name)
-        line = one_line(f"{at} {level} {self.about}: {self.text}")
+        # the steps of the last message follow on lines of their own, see `plain`
+        text = self.text if self.level is Level.ERROR else self.full_text
+        line = one_line(f"{at} {level} {self.about}: {text}")
         return f"{with_code(line, self.code)}\n"
 
 
@@ -124,7 +134,8 @@ class Keyboard(Protocol):
 def plain(item: object) -> list[tuple[int, str]]:
     """Return the texts that stand for an item without a live view, with their descriptors."""
     if isinstance(item, Entry):
-        return [(item.descriptor, str(item))]
+        steps = as_comments(item.steps) if item.level is Level.ERROR else []
+        return [(item.descriptor, line) for line in (str(item), *steps)]
     if isinstance(item, Sheet):
         return [(line.descriptor, str(line)) for line in item.lines]
     return [(item.descriptor, item.text)] if isinstance(item, Raw) else []

@@ -16,12 +16,14 @@ SUFFIX = ".prom"  # the collector reads no other files
 PREFIX = "kafka_rolling_restart_"
 STATUS = "last_status"
 END = "last_end_timestamp_seconds"
+INCIDENTS = "incidents"
 SUCCESS = "last_success_timestamp_seconds"
 HELP = {
     "running": "1 while a run is active, 0 once it has ended.",
     "start_timestamp_seconds": "When the latest run began.",
     "brokers": "Number of brokers in the latest plan, by state.",
     "unhealthy_seconds": "How long the cluster was unhealthy during the latest health wait.",
+    INCIDENTS: "Number of open incidents, each of which needs a person now.",
     STATUS: "Exit code of the last finished run.",
     END: "When the last run ended.",
     SUCCESS: "When a run last exited with code 0.",
@@ -54,14 +56,20 @@ class MetricsFile(LiveFile):
         self._kept: dict[str, float] = {}
         # The previous run was killed while a broker was down, and that broker may still be down.
         self._was_killed = False
+        # Those of the previous run are kept as its status is: this run cannot see a past crash.
+        self._earlier_incidents = 0.0
 
     def follow(self, item: object) -> bool:
         if isinstance(item, Progress):
             self._count_unhealthy(item)
             if item.health is Health.HEALTHY:  # that broker is back
                 self._was_killed = False
+            if any(record.is_touched for record in item.records):  # it has passed every check
+                self._earlier_incidents = 0.0
         if isinstance(item, Outcome):
             self._record_outcome(item)
+            if item.status == ExitStatus.DONE:
+                self._earlier_incidents = 0.0
         return super().follow(item)
 
     def _record_outcome(self, outcome: Outcome) -> None:
@@ -93,6 +101,7 @@ class MetricsFile(LiveFile):
         kept = dict(self._kept)
         if self._was_killed:
             kept[STATUS] = ExitStatus.BROKER_DOWN
+        incidents = len(self.progress.open_incidents(self.outcome))
         gauges: dict[str, dict[str, float]] = {
             "running": {cluster: 1 if self.outcome is None else 0},
             "start_timestamp_seconds": {cluster: self.run.began.timestamp()},
@@ -101,6 +110,7 @@ class MetricsFile(LiveFile):
                 for state, count in counts.items()
             },
             "unhealthy_seconds": {cluster: round(self._unhealthy_s, 1)},
+            INCIDENTS: {cluster: max(incidents, self._earlier_incidents)},
             **{name: {cluster: kept[name]} for name in KEPT if name in kept},
             "build_info": {f'{cluster},version="{self.run.tool}"': 1},
         }
@@ -120,7 +130,7 @@ class MetricsFile(LiveFile):
         """Keep the results of earlier runs of the same cluster."""
         with suppress(OSError):  # there is no earlier file
             text = path.read_bytes().decode("utf-8", "replace")
-            for name in KEPT:
+            for name in (*KEPT, INCIDENTS):
                 line = rf"^{PREFIX}{name}{{{re.escape(self._cluster)}}} ([0-9.]+)$"
                 if match := re.search(line, text, re.MULTILINE):
                     self._kept[name] = float(match[1])
@@ -128,4 +138,5 @@ class MetricsFile(LiveFile):
             down = rf'^{PREFIX}brokers{{{re.escape(self._cluster)},state="(?:in_hand|down)"}} [1-9]'
             is_running = f"\n{PREFIX}running{{{self._cluster}}} 1\n" in text
             self._was_killed = is_running and bool(re.search(down, text, re.MULTILINE))
+            self._earlier_incidents = max(self._kept.pop(INCIDENTS, 0.0), float(self._was_killed))
         return ""

@@ -1,6 +1,7 @@
 """Run the commands of --notify and --check-command on this machine.
 
---notify gets JSON on stdin when the run begins and ends, during long waits, and after problems.
+--notify gets JSON on stdin when the run begins and ends, during long waits, and after problems. An
+incident is sent at once.
 --check-command runs in every health check.
 """
 
@@ -15,11 +16,13 @@ from datetime import datetime
 from typing import Any
 
 from kafka_rolling_restart.errors import Warn
+from kafka_rolling_restart.incident import Incident, find_new, with_summaries
 from kafka_rolling_restart.local_system import anonymous_file
 from kafka_rolling_restart.model.broker import count_by_kind
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, State, Step
 from kafka_rolling_restart.model.verdict import Health, Problem
+from kafka_rolling_restart.output.incidents import as_json, steps_after_data_loss
 from kafka_rolling_restart.output.items import Entry, Level
 from kafka_rolling_restart.output.live_file import Run
 from kafka_rolling_restart.output.tables import describe_step
@@ -59,12 +62,20 @@ class Notifier(Follower):
         self._reported_step: float | None = None  # when the step began that was reported as long
         self._warned_at = float("-inf")
         self._warnings: list[Entry] = []  # not sent yet
+        self._incidents: tuple[Incident, ...] = ()  # those that are open
+        self._sent_incidents: tuple[Incident, ...] = ()  # those of the last notification
         self._writer = Writer(self)
 
     # the methods below run on the writer's thread
 
     def take(self, item: Any) -> None:
         if isinstance(item, Progress):
+            if item.incidents != self._progress.incidents:
+                self._incidents = item.incidents
+                # one that has ended is new again if it returns
+                self._sent_incidents = tuple(
+                    sent for sent in self._sent_incidents if not find_new([sent], item.incidents)
+                )
             self._progress = item
             if not self._has_begun and item.is_in_progress and item.records:
                 self._has_begun = True
@@ -73,24 +84,25 @@ class Notifier(Follower):
         elif isinstance(item, Entry):
             if item.level >= Level.WARNING and item.code != FAILED:
                 self._warnings.append(item)
+                self._incidents = find_new([*item.incidents, *self._incidents])
         elif isinstance(item, Outcome):
             self._has_ended = True
+            self._incidents = item.incidents
             if item.code != "not-confirmed":  # the operator said no
-                text = f"the rolling restart exited with code {item.status}: {item.message}"
+                text = f"the rolling restart exited with code {item.status}: {item.text}"
                 self._notify("end", text, item)
 
     def idle(self) -> None:
-        if not self._has_begun or self._has_ended:
+        if self._has_ended:
             return
         now = self._now()
+        if new := find_new(self._incidents, known=self._sent_incidents):
+            self._notify("trouble", with_summaries(new))
+        if not self._has_begun:
+            return
         if self._warnings and now - self._warned_at >= MIN_PAUSE_S:
             self._warned_at = now
-            first = self._warnings[0]
-            more = len(self._warnings) - 1
-            text = f"{first.about}: {first.text}"
-            if more:
-                text += f" (and {more} more)"
-            self._notify("trouble", text)
+            self._notify("trouble", self._describe_warnings())
         progress = self._progress
         began = progress.step_began
         # pauses and healthy checks take as long as the options say
@@ -102,6 +114,16 @@ class Notifier(Follower):
             self._reported_step = began
             heading, news, _ = describe_step(progress, now)
             self._notify("waiting", f"{heading} ({news})" if news else heading)
+
+    def _describe_warnings(self) -> str:
+        """Return the first urgent warning, or else the first one, and how many more there are."""
+        first = max(self._warnings, key=lambda warning: warning.is_urgent)
+        text = first.text
+        if first.about != masked_message(self._run.cluster):  # every text begins with the cluster
+            text = f"{first.about}: {text}"
+        if more := len(self._warnings) - 1:
+            text += f" (and {more} more)"
+        return text
 
     def _notify(self, event: str, text: str, outcome: Outcome | None = None) -> None:
         progress = self._progress
@@ -119,14 +141,16 @@ class Notifier(Follower):
             "warnings": [
                 {
                     "about": warning.about,
-                    "text": shorten(masked_message(warning.text)),
+                    "text": shorten(masked_message(warning.full_text)),
                     "code": warning.code or None,
                 }
                 for warning in self._warnings[:MAX_LISTED]
             ],
             "commands": [masked(line) for line in outcome.commands[:MAX_LISTED]] if outcome else [],
-            "steps": [masked(step) for step in outcome.steps] if outcome else [],
+            "steps": steps_after_data_loss(outcome) if outcome else [],
+            "incidents": as_json(self._incidents),
         }
+        self._sent_incidents = self._incidents
         self._warnings = []
         if problem := self._call(json.dumps(notification).encode() + b"\n"):
             self._warn_once(problem)

@@ -13,10 +13,12 @@ from markupsafe import Markup, escape
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import ExitStatus, Warn
+from kafka_rolling_restart.incident import steps_of, with_summaries
 from kafka_rolling_restart.model.broker import counted
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step, duration
 from kafka_rolling_restart.output.changes import describe, group_changes
+from kafka_rolling_restart.output.incidents import steps_above_commands
 from kafka_rolling_restart.output.items import Entry, Level, Sheet
 from kafka_rolling_restart.output.live_file import LiveFile, Run
 from kafka_rolling_restart.output.tables import describe_roll, describe_step, result_table
@@ -105,9 +107,16 @@ class PageFile(LiveFile):
         axis = Axis(progress.began, until)
         title, summary, _ = describe_step(progress, until)
         tone = "busy"
-        if outcome is not None:
+        incidents = progress.open_incidents(outcome)
+        steps = steps_above_commands(outcome) if outcome else steps_of(incidents)
+        if incidents:
+            tone = "bad"
+            title = incidents[0].summary
+            line = outcome.line if outcome else with_summaries(incidents)
+            summary = "" if line == title else line.removeprefix(f"{title}. ")
+        elif outcome is not None:
             tone, title = ending(outcome)
-            summary = outcome.message
+            summary = outcome.line
         elif progress.having(State.DOWN):
             tone, title = ENDINGS[ExitStatus.BROKER_DOWN]
         elif progress.step is Step.WAITING and not summary:
@@ -123,6 +132,7 @@ class PageFile(LiveFile):
             tone=tone,
             title=title[0].upper() + title[1:],
             summary=summary,
+            steps=steps,
             how_far=describe_roll(progress, until),
             axis=axis,
             touched=touched,
@@ -151,6 +161,8 @@ def _template() -> Template:
     environment.filters |= {
         "counted": counted,
         "parts_of": parts_of,
+        # a step may list every topic that needs a repair
+        "uncut": lambda text: Markup(escape(printable(masked_message(text).replace("`", "")))),
         # a command is never cut: a part of it would do something else
         "typed": lambda command: Markup(escape(printable(masked(command)))),
     }
@@ -180,11 +192,9 @@ def parts_of(text: str) -> list[str]:
 
 
 def ending(outcome: Outcome) -> tuple[str, str]:
-    """Return the tone of the page, and its title: how the run ended."""
+    """Return the tone and the title of a run that has ended without an incident."""
     if outcome.status > max(ExitStatus):
         return "care", "Interrupted by a signal"
-    if outcome.status == ExitStatus.BROKER_DOWN and outcome.code == "restart-loses-data":
-        return "bad", "Data is at risk: act now"  # "DOWN" would suggest starting the broker
     return NOTHING_DONE.get(outcome.code) or ENDINGS[ExitStatus(outcome.status)]
 
 

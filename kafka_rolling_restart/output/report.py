@@ -12,11 +12,13 @@ from pathlib import Path
 from typing import Any
 
 from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.incident import Incident, steps_of, with_summaries
 from kafka_rolling_restart.model.broker import Broker, counted, ranges
 from kafka_rolling_restart.model.fate import Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Progress, State
 from kafka_rolling_restart.model.verdict import Health, Verdict
 from kafka_rolling_restart.output import items
+from kafka_rolling_restart.output.incidents import masked_step, steps_above_commands
 from kafka_rolling_restart.output.items import Brief, Entry, Level, Raw, Sheet
 from kafka_rolling_restart.output.report_file import ReportFile
 from kafka_rolling_restart.output.signal_notice import describe_second_signal, when_run_ends
@@ -32,7 +34,7 @@ from kafka_rolling_restart.output.writer import (
 )
 from kafka_rolling_restart.parallel import CallTimedOut, call_in_thread
 from kafka_rolling_restart.signals import KEY
-from kafka_rolling_restart.text import describe_all, masked_message, one_line
+from kafka_rolling_restart.text import describe_all, masked_message
 
 LAST_WRITE_TIMEOUT_S = 1.0  # for a direct write to stderr at the end
 FINAL_FLUSH_TIMEOUT_S = 12.0  # for the files and --notify at the end; --notify may take 10 s
@@ -110,10 +112,22 @@ class Report:
         code: str = "",
         is_urgent: bool = False,
         brief: Brief | None = None,
+        incidents: Sequence[Incident] = (),
     ) -> None:
-        """Show a problem on stderr; the run continues."""
-        entry = self._entry(Level.WARNING, text, about, descriptor=STDERR, code=code, brief=brief)
-        self._put(replace(entry, is_urgent=is_urgent))
+        """Show a problem on stderr; the run continues. A warning about ``incidents`` is urgent,
+        begins with their summaries, and ends with their steps."""
+        entry = self._entry(
+            Level.WARNING,
+            with_summaries(incidents, text),
+            about,
+            descriptor=STDERR,
+            code=code,
+            brief=brief,
+            is_urgent=is_urgent or bool(incidents),
+            steps=steps_of(incidents),
+            incidents=tuple(incidents),
+        )
+        self._put(entry)
 
     def error(
         self, text: str, about: str = "", *, code: str = "", brief: Brief | None = None
@@ -306,9 +320,15 @@ class Report:
         if outcome.status == 0:
             self._put(self._entry(Level.NOTICE, outcome.message, code=outcome.code, is_good=True))
         else:
-            self.error(outcome.message, code=outcome.code)
-        for step in outcome.steps:
-            self._writer.put(Raw(f"# {one_line(step)}\n", STDERR))
+            entry = self._entry(
+                Level.ERROR,
+                outcome.line,
+                descriptor=STDERR,
+                code=outcome.code,
+                steps=steps_above_commands(outcome),
+                incidents=outcome.incidents,
+            )
+            self._put(entry)
         for command in outcome.commands:
             self._writer.put(Raw(f"{command}\n", STDERR))
 
@@ -318,7 +338,7 @@ class Report:
         entry = Entry(datetime.now().astimezone(), level, about, text, **more)
         if entry.has_command or entry.code in WITH_COMMAND_TO_RUN:
             return entry
-        return replace(entry, text=masked_message(text))
+        return replace(entry, text=masked_message(text), steps=tuple(map(masked_step, entry.steps)))
 
     def _sheet(self, table: Table, lines: Sequence[tuple[str, str]]) -> Sheet:
         return Sheet(table, tuple(self._entry(Level.NOTICE, text, about) for text, about in lines))

@@ -17,6 +17,7 @@ from kafka_rolling_restart.model.broker import Broker, names, parse_id, parse_no
 from kafka_rolling_restart.model.changes import Change
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
+from kafka_rolling_restart.output.incidents import as_json, steps_after_data_loss
 from kafka_rolling_restart.output.live_file import LiveFile, Run
 from kafka_rolling_restart.output.writer import STDERR, STDOUT
 from kafka_rolling_restart.text import masked, masked_document, masked_message, one_line, shorten
@@ -128,6 +129,7 @@ def document(run: Run, progress: Progress, outcome: Outcome | None) -> dict[str,
         "began": _timestamp(run.began),
         "updated": now,
         **_ending(outcome, now),
+        "incidents": as_json(progress.open_incidents(outcome)),
         "resume": progress.resume or None,
         "step": {
             "name": "ended" if outcome else progress.step.value,
@@ -169,10 +171,10 @@ def _ending(outcome: Outcome | None, now: str) -> dict[str, Any]:
     return {
         "ended": now,
         "status": outcome.status,
-        "outcome": one_line(outcome.message),
+        "outcome": one_line(outcome.text),
         "code": outcome.code or None,
         "commands": [masked(command) for command in outcome.commands],
-        "steps": [one_line(masked(step)) for step in outcome.steps],
+        "steps": steps_after_data_loss(outcome),
     }
 
 

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, replace
 
-from kafka_rolling_restart.errors import BrokerDown, EndedEarly
+from kafka_rolling_restart.errors import BrokerDown, EndedEarly, broker_down
 from kafka_rolling_restart.hosts.base import LastLogErrors
 from kafka_rolling_restart.hosts.log_errors import only_errors
 from kafka_rolling_restart.hosts.sudo import without_noise
@@ -78,23 +78,26 @@ def no_effect(context: FailureContext, stop: Command) -> EndedEarly | BrokerDown
             f"{broker.kind} afterwards"
         )
         return EndedEarly(text, code="stop-had-no-effect")
-    text = (
-        f"{still_runs}. It may still stop, and then be DOWN: {reason}.{context.log} Check its log "
-        "to see whether it is shutting down. If its process exits and its host does not start it, "
-        "run the command below"
+    finding = f"{still_runs}. It may still stop, and then be DOWN: {reason}.{context.log}"
+    advice = (
+        "Check its log to see whether it is shutting down. If its process exits and its host does "
+        "not start it, run the command below"
     )
-    return BrokerDown(text, code="stop-still-at-work", node_ids=[broker.id])
+    return broker_down(finding, advice, code="stop-still-at-work", node_ids=[broker.id])
 
 
 def cannot_start(context: FailureContext, cause: str, rejection: str) -> BrokerDown:
     """Return the error for a node that no start command can help. Either its log shows the same
     ``cause`` each time, or the check on its host has found a fault, which ``rejection`` states."""
     reason = rejection or f"Every attempt logs the same error: {cause.rstrip('.')}"
-    text = (
-        f"{context.broker} is DOWN {context.since}, and cannot start. {reason}. Fix this on its "
-        "host, then run the command below"
+    summary = f"{context.broker} is DOWN {context.since}, and cannot start"
+    return broker_down(
+        f"{summary}. {reason}.",
+        "Fix this on its host, then run the command below",
+        code="broker-cannot-start",
+        node_ids=[context.broker.id],
+        summary=summary,
     )
-    return BrokerDown(text, code="broker-cannot-start", node_ids=[context.broker.id])
 
 
 def did_not_come(
@@ -112,6 +115,7 @@ def did_not_come(
     evidence = context.evidence
     kind = context.broker.kind
     runs = has_new_process(evidence, context.before)
+    last_start = ""
     if runs and stop_may_run:
         code = "stop-still-at-work"
         state = "is running again"
@@ -144,17 +148,22 @@ def did_not_come(
     elif new_address := describe_new_address(evidence, context.before):
         # A broker can register before it serves, so its start may have failed after all.
         errors = only_errors(context.log)
-        text = (
-            f"{context.broker} is not back, {context.since}: it {new_address}.{errors} "
-            f"{CORRECT_LISTENERS}. Then restart it with the commands in the warning above"
+        summary = f"{context.broker} is not back, {context.since}: it {new_address}"
+        return broker_down(
+            f"{summary}.{errors}",
+            f"{CORRECT_LISTENERS}. Then restart it with the commands in the warning above",
+            code="broker-still-starting",
+            node_ids=[context.broker.id],
+            summary=summary,
         )
-        return BrokerDown(text, code="broker-still-starting", node_ids=[context.broker.id])
     elif runs:
         code = "broker-still-starting"
         state = "is not back, but its new JVM is running"
-        wait = f"{_last_start(start, start_runs_s)}Check its log, and wait until it is back"
         if evidence.registry.presence is Presence.UNKNOWN:
             wait = "This run cannot query the cluster to confirm that it is back: fix that first"
+        else:
+            last_start = _last_start(start, start_runs_s)
+            wait = "Check its log, and wait until it is back"
         advice = f"{wait}. Start it only if its process exits"
     elif (
         evidence.process_check_error
@@ -174,9 +183,16 @@ def did_not_come(
             state += f" after {counted(sent, 'start')}"
         else:
             state += ", and no start command reached the host"
-        advice = f"{_last_start(start, start_runs_s)}{_what_to_do(context, start)}"
-    text = f"{context.broker} {state}, {context.since}: {evidence}.{context.log} {advice}"
-    return BrokerDown(text, code=code, node_ids=[context.broker.id])
+        last_start = _last_start(start, start_runs_s)
+        advice = _what_to_do(context, start)
+    subject = f"{context.broker} {state}"
+    return broker_down(
+        f"{subject}, {context.since}: {evidence}.{context.log}{last_start}",
+        advice,
+        code=code,
+        node_ids=[context.broker.id],
+        summary="" if code == "stop-still-at-work" else subject,  # "is running" alarms nobody
+    )
 
 
 def describe_new_address(evidence: RestartEvidence, before: StateBeforeStop) -> str:
@@ -202,14 +218,14 @@ def describe_output(start: Command) -> str:
 
 
 def _last_start(start: Command, runs_s: float | None) -> str:
-    """Return how the last start command ended, as a sentence with a space after it."""
+    """Return how the last start command ended, as a sentence with a space before it."""
     if runs_s is not None:
-        return f"The last start command is still running after {runs_s:.0f} s. "
+        return f" The last start command is still running after {runs_s:.0f} s."
     if start.problem:
-        return f"Last start attempt: {start.problem.rstrip('.')}. "
+        return f" Last start attempt: {start.problem.rstrip('.')}."
     return (
-        f"The last start command exited with code 0{describe_output(start)}, but there is no sign "
-        "that the broker came back. "
+        f" The last start command exited with code 0{describe_output(start)}, but there is no sign "
+        "that the broker came back."
     )
 
 

@@ -5,12 +5,19 @@ new Kafka is already installed, see `find_harmful_old_lines` in ``rules/listener
 """
 
 from kafka_rolling_restart.errors import EndedEarly
+from kafka_rolling_restart.incident import Incident, Instruction, Kind
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
 from kafka_rolling_restart.registry.base import joined
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_running_settings
 from kafka_rolling_restart.rules.listeners import ADVERTISED, find_old_address_lines
+
+CODE = "configuration-broken"
+WRITE_LISTENERS = Instruction(
+    "FIRST write listeners and advertised.listeners into the file of every broker, because a "
+    "resumed roll would move the next one"
+)
 
 
 def require_same_addresses(roll: Roll) -> None:
@@ -20,21 +27,22 @@ def require_same_addresses(roll: Roll) -> None:
     moves = {node: move for node, move in moves.items() if move}
     if not moves:
         return
-    commands = []
-    for node in moves:
+    incidents = []
+    for node, move in moves.items():
         roll.update_record(node, problem="has moved to another address")
         roll.restart_again_on_resume(node, "it needs its old address back")
         host = roll.hosts[node.id]
-        commands.append(
-            f"`{host.stop_by_hand}`, and once its process has exited, `{host.start_by_hand}`"
+        stop = (
+            f"The resume command needs SSH at the new address. If that fails, stop {node} by hand"
         )
-    steps = (
-        "Clients may be UNABLE TO CONNECT there. FIRST write `listeners` and "
-        "`advertised.listeners` into the file of every broker, because a resumed roll would move "
-        "the next one. If SSH does not work at the new address, restart by hand before you "
-        f"resume: {'; '.join(commands)}"
-    )
-    raise EndedEarly(". ".join([*moves.values(), steps]), code="configuration-broken")
+        start = "If you have stopped it, start it once its process has exited"
+        steps = (
+            WRITE_LISTENERS,
+            Instruction(stop, host.stop_by_hand),
+            Instruction(start, host.start_by_hand),
+        )
+        incidents.append(Incident(Kind.MOVED, CODE, move, (node.id,), steps))
+    raise EndedEarly("clients may be UNABLE TO CONNECT there", code=CODE, incidents=incidents)
 
 
 def _describe_move(roll: Roll, node: Broker) -> str:

@@ -15,7 +15,8 @@ from typing import NoReturn
 from kafka_rolling_restart.cluster.outages import Outages
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.log_errors import only_errors
-from kafka_rolling_restart.model.broker import Broker, names
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
+from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Fate, FinalState
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
@@ -45,8 +46,8 @@ PROBLEMS = {
 
 @dataclass(frozen=True)
 class _Crash:
-    node: Broker
-    description: str  # sentences that follow the node's name
+    incident: Incident
+    evidence: str  # sentences, which begin with the incident's summary
 
 
 def watching(roll: Roll) -> AbstractContextManager[None]:
@@ -98,8 +99,8 @@ def report_at_end(roll: Roll, final: FinalState) -> None:
     ]
     _, crashes = _check(roll, nodes, QUERY_LIMIT_S)
     for crash in crashes:
-        text = crash.description.removesuffix(".")
-        roll.report.warn(text, roll.label(crash.node), code=FAILED_AGAIN, is_urgent=True)
+        roll.report.warn(crash.evidence, code=FAILED_AGAIN, incidents=[crash.incident])
+    roll.set_incidents(FAILED_AGAIN, [crash.incident for crash in crashes])
 
 
 def _take_suspects(roll: Roll) -> set[int]:
@@ -211,8 +212,9 @@ def _judge_responses(roll: Roll) -> list[_Crash]:
         text = f"{PROBLEMS[cause]} (the new process started at {process.jvm.started})"
         description = _judge(roll, node, cause, text)
         if description and node not in crashes:
-            logs = "" if crashes else _describe_logs(roll, node, before)  # each read takes time
-            crashes[node] = _Crash(node, f"{description}.{logs}")
+            logs = "" if crashes else _quote_log(roll, node, before)  # each read takes time
+            incident = _describe_crash(roll, node, cause, before)
+            crashes[node] = _Crash(incident, f"{node} {description}.{logs}".removesuffix("."))
     return list(crashes.values())
 
 
@@ -257,19 +259,27 @@ def _judge(roll: Roll, node: Broker, cause: Cause, text: str) -> str:
     return ""
 
 
-def _describe_logs(roll: Roll, node: Broker, crashed: HostProcess) -> str:
-    """Return sentences, each with a space before it, about what shows the cause of a crash."""
-    host = roll.hosts[node.id]
+def _quote_log(roll: Roll, node: Broker, crashed: HostProcess) -> str:
+    """Return the errors in the log of a node as a sentence with a space before it, or ""."""
     since_s = roll.clock.now() - (roll.record(node).back_at or roll.began)
-    errors = only_errors(host.last_log_errors(since_s, crashed.run))
-    where = "its supervisor's log, and `dmesg` on its host"
-    if crashed.run:
-        where = f"the journal: `{host.unit_events_by_hand}`"
-    quoted = str(replace(errors, journal_command="")) or " Check its log."
-    return (
-        f"{quoted} A JVM that is killed, for example when memory runs out, logs nothing, so also "
-        f"check {where}."
+    errors = only_errors(roll.hosts[node.id].last_log_errors(since_s, crashed.run))
+    return str(replace(errors, journal_command=""))
+
+
+def _describe_crash(roll: Roll, node: Broker, cause: Cause, crashed: HostProcess) -> Incident:
+    check = (
+        f"Check the log of {node}. A JVM that is killed, for example when memory runs out, logs "
+        "nothing, so also check"
     )
+    read_logs = Instruction(f"{check} its supervisor's log, and dmesg on its host")
+    if crashed.run:
+        read_logs = Instruction(f"{check} the journal", roll.hosts[node.id].unit_events_by_hand)
+    text = "If a change is the cause, the other nodes may crash too, so find the cause first"
+    if roll.progress.left:
+        text += ": a resumed run continues even if the cause remains"
+    text += ". Correct it on every host, and roll the nodes that already run with it again"
+    steps = (read_logs, Instruction(text, place=Place.LAST))
+    return Incident(Kind.CRASH, FAILED_AGAIN, f"{node} {PROBLEMS[cause]}", (node.id,), steps)
 
 
 def _warn_of_unverified(roll: Roll, node: Broker, process: HostProcess) -> None:
@@ -286,11 +296,5 @@ def _warn_of_unverified(roll: Roll, node: Broker, process: HostProcess) -> None:
 def _raise_for(roll: Roll, crashes: Sequence[_Crash]) -> NoReturn:
     if roll.has_passed_canary:  # the resume command must not restart all others without a prompt
         roll.pace = replace(roll.pace, canary=1)
-    first, *others = crashes
-    text = f"{first.node} {first.description}"
-    if others:
-        text += f" This also affects {names(crash.node for crash in others)}."
-    text += " If a change is the cause, the other nodes may crash too, so find the cause first"
-    if roll.progress.left:
-        text += ": a resumed run continues even if the cause remains"
-    raise EndedEarly(text, code=FAILED_AGAIN)
+    incidents = [crash.incident for crash in crashes]
+    raise EndedEarly(crashes[0].evidence, code=FAILED_AGAIN, incidents=incidents)

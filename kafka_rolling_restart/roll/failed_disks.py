@@ -23,8 +23,10 @@ def warn_of_failed_disks(roll: Roll, state: ClusterState | None) -> None:
         roll.warn_once(problem.text, code=problem.code, key=key, is_urgent=True)
 
 
-def describe_failed_disks(state: ClusterState | None) -> str:
-    """Return sentences about the offline replicas that keep the cluster unhealthy, or ""."""
+def advise_on_failed_disks(roll: Roll) -> str:
+    """Return sentences about the offline replicas that keep the cluster unhealthy, or "". If they
+    are on one broker of the plan, have the resume command restart it."""
+    state = roll.watch.last_state
     by_broker = find_offline_replicas(state and replace(state, ignored=()))
     if not by_broker:
         return ""
@@ -32,8 +34,13 @@ def describe_failed_disks(state: ClusterState | None) -> str:
     for broker_id, partitions in by_broker.items():
         text = describe_offline_replicas(broker_id, partitions).text
         sentences.append(text[0].upper() + text[1:])
-    advice = describe_first_restart(by_broker.keys())
-    return ". ".join([*sentences, f"After the repair of a disk, {advice}"])
+    planned = [node for node in roll.plan if by_broker.keys() == {node.id}]
+    if planned and roll.touched:
+        roll.restart_again_on_resume(planned[0], "only a restart brings a repaired disk back")
+        advice = "Repair a failed disk before you resume"
+    else:
+        advice = f"After the repair of a disk, {describe_first_restart(by_broker.keys())}"
+    return ". ".join([*sentences, advice])
 
 
 def describe_first_restart(stuck_ids: Collection[int]) -> str:
@@ -41,6 +48,6 @@ def describe_first_restart(stuck_ids: Collection[int]) -> str:
     if len(stuck_ids) > 1:  # a roll lets only a single stuck broker go first
         return "restart these brokers by hand, one at a time"
     return (
-        f"restart that broker first: use --broker-ids {min(stuck_ids)}, without "
-        "--started-before or --if-newer, which may skip it"
+        f"restart that broker first, in a run of its own: use --broker-ids {min(stuck_ids)}, "
+        "without --started-before or --if-newer, which may skip it"
     )

@@ -22,7 +22,11 @@ from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.progress import State, Step
 from kafka_rolling_restart.restart.stop import Stop
 from kafka_rolling_restart.roll.batch.make_restart import restart_of
-from kafka_rolling_restart.roll.loss_messages import LOSES_DATA, why_left_stopped
+from kafka_rolling_restart.roll.loss_messages import (
+    LOSES_DATA,
+    data_loss_incident,
+    why_left_stopped,
+)
 from kafka_rolling_restart.roll.roll import Roll
 
 RETRY_S = 5.0  # between two attempts to reach the host
@@ -86,7 +90,12 @@ def _ensure_stopped(roll: Roll, node: Broker, loss: DataLoss, is_running: bool) 
         if loss.has_run:
             state = State.RESTARTED
     roll.update_record(node, state=state, problem=problem)
+    _open_incident(roll, node)  # the rest of its batch may take minutes
     store_losses(roll)
+
+
+def _open_incident(roll: Roll, node: Broker) -> None:
+    roll.set_incidents(f"loss on {node}", [data_loss_incident(roll, [node])])
 
 
 def _keep_trying(roll: Roll, node: Broker, is_running: bool) -> str:
@@ -105,6 +114,7 @@ def _keep_trying(roll: Roll, node: Broker, is_running: bool) -> str:
                 f"This run cannot confirm that it is stopped, and is retrying: {error}"
             )
             roll.warn_once(text, code=LOSES_DATA, key=f"stop {node.id}", is_urgent=True)
+            _open_incident(roll, node)
         roll.clock.sleep(RETRY_S)
 
 

@@ -15,24 +15,25 @@ from datetime import datetime, timedelta
 from kafka_rolling_restart.cluster.clients.history import LATE_COMMIT_S
 from kafka_rolling_restart.cluster.clients.reader import OffsetReader
 from kafka_rolling_restart.cluster.clients.watch import MIN_READ_INTERVAL_S, ClientWatch
-from kafka_rolling_restart.errors import EndedEarly, ExitStatus, Refused, RegistryUnavailable
+from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryUnavailable
+from kafka_rolling_restart.incident import Incident
 from kafka_rolling_restart.model.broker import Broker, count_by_kind, names
-from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import State, Step
 from kafka_rolling_restart.model.traffic import ClientTraffic
 from kafka_rolling_restart.model.verdict import Health, Reason
-from kafka_rolling_restart.roll.clients import STALLED, TRAFFIC
+from kafka_rolling_restart.roll.clients import TRAFFIC
 from kafka_rolling_restart.roll.marker import Lockout, RecoveryMarker, load
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.stall_messages import (
-    DO_NOT_STOP,
-    advice,
+    STALLED,
+    describe_lockout,
     describe_stall,
     describe_traffic,
     ignore_option,
     settled_state,
 )
 from kafka_rolling_restart.roll.wait import elect_leaders
+from kafka_rolling_restart.rules.availability import some_brokers
 from kafka_rolling_restart.rules.traffic_sample import is_watched
 
 MAX_AGE = timedelta(days=3)  # after that, a lockout only gets a warning
@@ -264,12 +265,13 @@ def _not_resumed(
         )
         return _cannot_tell(roll, lockouts, result)
     # The last health check was before this wait, when the broker may have led nothing.
-    steps = advice(roll, [lockout.stall for lockout in leading], roll.watch.read_state())
+    stalls = [lockout.stall for lockout in leading]
+    incidents = describe_lockout(roll, stalls, roll.watch.read_state())
     text = (
         f"{_describe(leading[0])}. That traffic has not resumed within {roll.rule.limit:g} s "
-        f"(--unhealthy-time-limit). {steps}"
+        "(--unhealthy-time-limit)"
     )
-    return EndedEarly(text, code=STALLED)
+    return EndedEarly(text, code=STALLED, incidents=incidents)
 
 
 def _cannot_tell(roll: Roll, lockouts: Sequence[Lockout], result: str) -> EndedEarly:
@@ -292,18 +294,15 @@ def prepare_resume(roll: Roll) -> None:
             roll.update_record(record.broker, complete=False, why_again=NEEDS_FIX)
 
 
-def with_advice(roll: Roll, outcome: Outcome) -> Outcome:
-    """Add the steps that end a lockout to the last message of a run that has stopped for another
-    reason, such as Ctrl-C."""
-    running = roll.brokers.keys() - {node.id for node in outcome.may_be_down}
+def find_suspicions(roll: Roll, may_be_down: Collection[Broker]) -> list[Incident]:
+    """Return the recorded lockouts of running brokers, for a run that has not checked them."""
+    running = roll.brokers.keys() - {node.id for node in may_be_down}
     stalls = [lockout.stall for lockout in _in_force(roll) if lockout.node.id in running]
-    if not stalls or outcome.code == STALLED or outcome.status == ExitStatus.DONE:
-        return outcome
-    warning = (
-        "CLIENTS MAY STILL BE LOCKED OUT, so deal with that before you resume: "
-        f"{describe_traffic(stalls)} had stopped"
+    if not stalls:
+        return []
+    lockout, *isolation = describe_lockout(roll, stalls, settled_state(roll, stalls))
+    summary = (
+        f"CLIENTS MAY STILL BE LOCKED OUT of {some_brokers(lockout.broker_ids)}, so deal with that "
+        f"before you resume: {describe_traffic(stalls)} had stopped"
     )
-    sentences = [outcome.message, warning]
-    if DO_NOT_STOP not in outcome.message:
-        sentences.append(advice(roll, stalls, settled_state(roll, stalls)))
-    return replace(outcome, message=". ".join(sentences))
+    return [replace(lockout, summary=summary), *isolation]

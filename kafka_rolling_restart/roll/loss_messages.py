@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 
 from kafka_rolling_restart.errors import BrokerDown
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
 from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.changes import DataLoss
 from kafka_rolling_restart.registry.base import Registry, tool_options
@@ -89,23 +90,53 @@ def election_command(registry: Registry, command_config: str | None) -> str:
     return f"kafka-leader-election.sh {options} --election-type preferred --all-topic-partitions"
 
 
+def election_steps(command: str) -> list[Instruction]:
+    """Return the step for `election_command`. It comes last, because clients would write to the
+    empty partitions of any broker that is not repaired yet."""
+    text = "If partitions still have no leader once it has joined, run"
+    return [Instruction(text, command, Place.LAST)] if command else []
+
+
+def stop_step(node: Broker, command: str, when: str = "NOW") -> Instruction:
+    return Instruction(f"Stop {node} {when}", command, Place.FIRST)
+
+
+def data_loss_incident(roll: Roll, nodes: Sequence[Broker]) -> Incident:
+    """Return the incident of brokers that this run has left stopped, or has failed to stop."""
+    losses = {node: roll.data_losses[node] for node in nodes}
+    running = [node for node in nodes if losses[node].stop_failure]
+    if running:
+        summary = f"Stop {names(running)} NOW, because it LOSES DATA while it runs"
+    else:
+        summary = _describe_left_stopped(nodes[0], losses[nodes[0]])
+    stops = [stop_step(node, roll.hosts[node.id].stop_by_hand) for node in running]
+    election = election_command(roll.registry, roll.settings.command_config)
+    steps = recovery_steps(stops, losses, lambda node: roll.hosts[node.id].start_by_hand, election)
+    return Incident(Kind.DATA_LOSS, LOSES_DATA, summary, tuple(node.id for node in nodes), steps)
+
+
+def _describe_left_stopped(node: Broker, loss: DataLoss) -> str:
+    return f"{node} was LEFT STOPPED, because it {why_left_stopped(loss)}"
+
+
 def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
-    """Return the error about brokers that this run has left stopped, or has failed to stop."""
+    """Return the error for `data_loss_incident`."""
+    incident = data_loss_incident(roll, nodes)
     losses = {node: roll.data_losses[node] for node in nodes}
     running = [node for node in nodes if losses[node].stop_failure]
     stopped = [node for node in nodes if node not in running]
-    sentences = [
-        f"Stop {node} NOW: `{roll.hosts[node.id].stop_by_hand}`. This run could not make sure that "
-        f"it is stopped: {losses[node].stop_failure}"
-        for node in running
-    ]
+    sentences = []
     if running:
-        sentences.append(f"It LOSES DATA while it runs: {losses[running[0]].reason}")
+        sentences.append(f"{incident.summary}: {losses[running[0]].reason}")
         if losses[running[0]].lines:
             sentences.append(SPREADS)
+    sentences += [
+        f"This run could not make sure that {node} is stopped: {losses[node].stop_failure}"
+        for node in running
+    ]
     if stopped:
         loss = losses[stopped[0]]
-        text = f"{stopped[0]} was LEFT STOPPED, because it {why_left_stopped(loss)}: {loss.reason}"
+        text = f"{_describe_left_stopped(stopped[0], loss)}: {loss.reason}"
         if stopped[1:]:
             text += f". This also affects {names(stopped[1:])}"
         sentences.append(text)
@@ -124,23 +155,19 @@ def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
             "This could not be recorded in the cluster, so disable any automatic retry"
         )
     sentences.append(way_past(losses[nodes[0]]))
-    stops = [f"Stop {node} NOW: {roll.hosts[node.id].stop_by_hand}" for node in running]
-    election = election_command(roll.registry, roll.settings.command_config)
-    steps = recovery_steps(stops, losses, lambda node: roll.hosts[node.id].start_by_hand, election)
-    node_ids = [node.id for node in nodes]
-    return BrokerDown(". ".join(sentences), code=LOSES_DATA, node_ids=node_ids, steps=steps)
+    text = ". ".join(sentences)
+    return BrokerDown(text, code=LOSES_DATA, node_ids=incident.broker_ids, incidents=[incident])
 
 
 def recovery_steps(
-    stops: Sequence[str],
+    stops: Sequence[Instruction],
     losses: Mapping[Broker, DataLoss],
     start_command: Callable[[Broker], str],
     election: str,
     may_have_run: bool = False,
-) -> list[str]:
-    """Return the numbered steps, beginning with ``stops``. With ``may_have_run``, something may
-    have started a broker unseen. The steps have no backticks, because some shells run what is
-    pasted between those even after a #."""
+) -> tuple[Instruction, ...]:
+    """Return the steps, beginning with ``stops``. With ``may_have_run``, something may have started
+    a broker unseen."""
     restores = [
         f"{_restore(loss)}. If something generates the file, correct its template. Also check that "
         "the log directory still has its data, because a new release can hide it"
@@ -157,19 +184,18 @@ def recovery_steps(
             moves.append(f"If {node} has never run without that line, skip the next two steps")
             moves += _moves(node, loss)
     starts = [_start(node, loss, start_command(node)) for node, loss in losses.items()]
-    if election and any(loss.emptied_partition for loss in losses.values()):
-        starts.append(f"If partitions still have no leader once it has joined, run: {election}")
-    steps = dict.fromkeys([*stops, *restores, *moves, *starts])
-    return [f"{number}. {step}" for number, step in enumerate(steps, 1)]
+    if any(loss.emptied_partition for loss in losses.values()):
+        starts += election_steps(election)
+    return tuple(dict.fromkeys([*stops, *map(Instruction, [*restores, *moves]), *starts]))
 
 
-def _start(node: Broker, loss: DataLoss, command: str) -> str:
+def _start(node: Broker, loss: DataLoss, command: str) -> Instruction:
     if loss.old_volumes:  # the command itself may hold the old definition, so it is not printed
-        return (
+        return Instruction(
             f"Only then, start {node} in a new container with that definition. With the old "
             "definition, it would get another empty volume"
         )
-    return f"Only then, start {node}: {command}"
+    return Instruction(f"Only then, start {node}", command)
 
 
 def _restore_data(node: Broker, loss: DataLoss) -> list[str]:

@@ -13,13 +13,17 @@ from dataclasses import replace
 from functools import partial
 from typing import NoReturn
 
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.changes import DataLoss
-from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Step
 from kafka_rolling_restart.model.verdict import Health, Reason, Verdict
 from kafka_rolling_restart.roll.leave_stopped import leave_stopped
-from kafka_rolling_restart.roll.loss_messages import data_loss_error, election_command
+from kafka_rolling_restart.roll.loss_messages import (
+    data_loss_error,
+    election_command,
+    election_steps,
+)
 from kafka_rolling_restart.roll.rejoin import OFFSETS_POLL_S, OFFSETS_WAIT_S
 from kafka_rolling_restart.roll.roll import OpenCheck, Roll
 
@@ -50,29 +54,31 @@ def close(roll: Roll) -> bool:
     return True
 
 
-def with_advice(roll: Roll, outcome: Outcome) -> Outcome:
-    """Add to the last message what the run did not get to verify."""
+def find_suspicions(roll: Roll) -> list[Incident]:
+    """Return what the run did not get to verify."""
     checks = _incomplete(roll)
-    sentences = [outcome.message]
-    steps = outcome.steps
+    summaries = []
+    steps = []
     if nodes := [node for node in checks if checks[node].are_settings_unverified]:
-        sentences.append(
-            f"The settings of {names(nodes)} are UNVERIFIED: check now that the properties file "
-            "is complete"
+        summaries.append(f"the settings of {names(nodes)} are UNVERIFIED")
+        steps.append(
+            Instruction(f"On {names(nodes)}, check NOW that the properties file is complete")
         )
     if nodes := [node for node in checks if checks[node].is_data_unverified]:
         reason = _describe_suspicion(roll) or "the offsets were not compared"
-        advice = (
-            "check that the log directory still has the old segments of the partitions that have "
-            "no other replica. If it does not, stop the broker and restore the old directory"
+        summaries.append(f"the data of {names(nodes)} is UNVERIFIED, because {reason}")
+        text = (
+            f"On {names(nodes)}, NOW check that the log directory still has the old segments of "
+            "the partitions that have no other replica. If it does not, stop the broker and "
+            "restore the old directory. Do that BEFORE you elect a leader or resume the roll"
         )
-        sentences.append(f"The data of {names(nodes)} is UNVERIFIED, because {reason}")
-        sentences.append(f"BEFORE you elect a leader or resume the roll, {advice}")
-        if steps:  # those are for another broker of the batch, and may end with an election
-            steps = (f"0. On {names(nodes)}, NOW {advice}", *steps)
-        if election := election_command(roll.registry, roll.settings.command_config):
-            sentences.append(f"Only then, if those partitions have no leader, run `{election}`")
-    return replace(outcome, message=". ".join(sentences), steps=steps)
+        steps.append(Instruction(text, place=Place.FIRST))
+        steps += election_steps(election_command(roll.registry, roll.settings.command_config))
+    if not checks:
+        return []
+    ids = tuple(node.id for node in checks)
+    summary = ", and ".join(summaries)
+    return [Incident(Kind.UNVERIFIED, "configuration-unchecked", summary, ids, tuple(steps))]
 
 
 def _incomplete(roll: Roll) -> dict[Broker, OpenCheck]:

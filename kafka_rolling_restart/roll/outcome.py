@@ -3,16 +3,18 @@
 These are pure functions of what ended the run and of the fates of its brokers.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.errors import (
+    BrokerDown,
     ExitStatus,
     Interrupted,
     ProgramBug,
     RollingRestartError,
 )
 from kafka_rolling_restart.hosts.host import Host
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, find_new
 from kafka_rolling_restart.model.broker import Broker, count_by_kind, names
 from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Record, Step
@@ -23,9 +25,10 @@ EndedBy = RollingRestartError | Interrupted | None  # None: the run has complete
 
 @dataclass(frozen=True)
 class Advice:
-    """What the last message says about the brokers with one fate."""
+    """The incident of the brokers with one fate."""
 
-    text: str  # `{}` stands for the names of the brokers
+    summary: str  # `{}` stands for the names of the brokers
+    step: str
     # The command below the message shows the broker's status, instead of starting it.
     shows_status: bool = False
     code: str = "broker-left-stopped"  # the message has the code of the first row that applies
@@ -36,65 +39,75 @@ class Advice:
 # broker may be down, the command restarts the remaining ones (see `_outcome_if_all_up`).
 ADVICE = {
     Fate.STOPPED: Advice(
-        "{} may be DOWN: stopped by this run, and not started yet. Run its command below now",
+        "{} may be DOWN: stopped by this run, and not started yet",
+        "Run its command below now",
     ),
     Fate.IN_TASKS: Advice(
-        "{} may be DOWN: stopped by this run, and the post-stop tasks or commands did not finish. "
+        "{} may be DOWN: stopped by this run, and the post-stop tasks or commands did not finish",
         "Check that no command (such as apt-get) is still running on the host, and that the "
         "properties file is complete. Then run its command below",
     ),
     Fate.EXITING: Advice(
-        "{} may be DOWN: stopped by this run, but the old process may still be running. Wait until "
-        "it has exited, then run its command below",
+        "{} may be DOWN: stopped by this run, but the old process may still be running",
+        "Wait until it has exited, then run its command below",
     ),
     Fate.START_SENT: Advice(
-        "{} may be DOWN: this run sent the start command, but did not see the broker come back. "
+        "{} may be DOWN: this run sent the start command, but did not see the broker come back",
         "Wait 1 min, then check whether it is running. If not, run its command below",
     ),
     Fate.START_FAILED: Advice(
-        "{} may be DOWN: the start command failed. The status command below may show why. Fix "
-        "this, then run the command from its last [start-failed] line above",
+        "{} may be DOWN: the start command failed",
+        "The status command below may show why. Fix this, then run the command from its last "
+        "[start-failed] line above",
         shows_status=True,
     ),
     Fate.STARTING: Advice(
-        "A new process is running for {}, but this run did not see it finish starting. Its "
-        "command below shows the status. Start the broker only if this process exits",
+        "a new process is running for {}, but this run did not see it finish starting",
+        "Its command below shows the status. Start the broker only if this process exits",
         shows_status=True,
     ),
     Fate.STARTING_ANYWAY: Advice(
-        "The start command for {} failed, but a new process is running. Its command below shows "
-        "the status. Start the broker only if this process exits",
+        "the start command for {} failed, but a new process is running",
+        "Its command below shows the status. Start the broker only if this process exits",
         shows_status=True,
     ),
     Fate.GONE_AGAIN: Advice(
-        "{} left the cluster again after the restart: check the log. If the process has exited, "
-        "run its command below. If it is still running, it is hung: stop it first, as the start "
-        "command alone has no effect",
+        "{} left the cluster again after the restart",
+        "Check the log. If the process has exited, run its command below. If it is still running, "
+        "it is hung: stop it first, as the start command alone has no effect",
         code="broker-failed-again",
     ),
     Fate.REFUSES: Advice(
-        "{} stopped responding after the restart, although the cluster still lists it: check the "
-        "log. If the process has exited, run its command below. If it is still running, check its "
-        "listener and the firewall",
+        "{} stopped responding after the restart, although the cluster still lists it",
+        "Check the log. If the process has exited, run its command below. If it is still running, "
+        "check its listener and the firewall",
         code="broker-failed-again",
     ),
     Fate.REPLACED: Advice(
         "{} came back, but its process has since been replaced by one that this run did not "
-        "start: the broker is crashing, or something else restarted it. Check the log. If the "
-        "broker is down, run its command below",
+        "start: the broker is crashing, or something else restarted it",
+        "Check the log. If the broker is down, run its command below",
         code="broker-failed-again",
     ),
     Fate.STOPPED_BY_OTHERS: Advice(
-        "Another process is stopping {} now: find out which. If the broker does not "
-        "come back, run its command below",
+        "another process is stopping {} now",
+        "Find out which process that is. If the broker does not come back, run its command below",
         code="stopped-by-others",
     ),
     Fate.UNKNOWN: Advice(
-        "The state of {} after the restart is unknown. Check the host. If the broker is down, run "
-        "its command below",
+        "the state of {} after the restart is unknown",
+        "Check the host. If the broker is down, run its command below",
         code="broker-state-unknown",
     ),
 }
+# The steps for a broker about which only an earlier message has the details, as in a batch.
+FIX_AND_START = (
+    "Fix any cause that the run has reported. Then, if it is not running, run its command below"
+)
+CHECK_STATUS = (
+    "Its command below shows the status. Fix any cause that the run has reported, and start the "
+    "broker only if it has no process"
+)
 # The order of the commands; within each group, it is that of the plan.
 URGENCY = (
     NOT_BACK - IS_STARTING,
@@ -128,43 +141,82 @@ def conclude(
     final: FinalState,
     hosts: Mapping[int, Host],
     resume: Callable[[Sequence[int]], str],
+    incidents: Sequence[Incident] = (),
+    suspicions: Sequence[Incident] = (),
 ) -> Outcome:
     """Judge the end of a run. ``resume`` returns the command that restarts the brokers with these
-    ids."""
+    ids. The ``incidents`` are those other than brokers that may be down."""
     if ended_by is None:
-        return _success(final)
+        return replace(_success(final), incidents=tuple(incidents))
     fates = [fate for fate in ADVICE if final.having(fate)]
     is_about_broker = ended_by.status in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT)
     # An unknown state is reported only if there is nothing more urgent.
     if is_about_broker or fates != [Fate.UNKNOWN]:
         fates = [fate for fate in fates if fate is not Fate.UNKNOWN]
-    if is_about_broker:
+    if is_about_broker or fates:
+        outcome = _outcome_if_down(ended_by, final, fates, hosts)
+    else:
+        outcome = _outcome_if_all_up(ended_by, final, resume, bool(incidents or suspicions))
+    all_incidents = find_new([*outcome.incidents, *incidents])
+    unconfirmed = find_new(suspicions, known=all_incidents)
+    return replace(outcome, incidents=all_incidents, suspicions=unconfirmed)
+
+
+def _outcome_if_down(
+    ended_by: RollingRestartError | Interrupted,
+    final: FinalState,
+    fates: Sequence[Fate],
+    hosts: Mapping[int, Host],
+) -> Outcome:
+    """Return the outcome of a run that may leave a broker down, or that a bug has aborted."""
+    status = int(ExitStatus.BROKER_DOWN)
+    message = str(ended_by)
+    incidents: list[Incident] = []
+    advised: Sequence[Broker] = ()  # the error itself says what to do about these
+    if isinstance(ended_by, BrokerDown | ProgramBug):
         status = int(ended_by.status)
         code = ended_by.code
-    elif fates:
-        status = int(ExitStatus.BROKER_DOWN)
-        code = ADVICE[fates[0]].code
+        advised = [broker for broker in final.having(*NOT_BACK) if broker.id in ended_by.node_ids]
     else:
-        return _outcome_if_all_up(ended_by, final, resume)
-    advised: Collection[int] = ()
-    steps: tuple[str, ...] = ()
-    if is_about_broker and isinstance(ended_by, RollingRestartError):
-        advised = ended_by.node_ids
-        steps = ended_by.steps
-    line = ". ".join([str(ended_by), *_advice(final, fates, advised)])
-    commands = _commands(final, fates, hosts)
-    return Outcome(status, line, code, commands, tuple(final.may_be_down), steps)
-
-
-def _advice(final: FinalState, fates: Sequence[Fate], advised: Collection[int]) -> Iterator[str]:
-    """Yield a sentence for each fate. The error has its own for the ``advised`` brokers, as long as
-    they are not back."""
+        code = ADVICE[fates[0]].code
+    if isinstance(ended_by, BrokerDown) and not ended_by.incidents:
+        message = ended_by.finding or message
+        incidents.append(_down(code, advised, final, hosts, ended_by.summary, ended_by.advice))
+    elif advised:
+        incidents.append(_down(code, advised, final, hosts))
     for fate in fates:
-        brokers = final.having(fate)
-        if fate in NOT_BACK:
-            brokers = [broker for broker in brokers if broker.id not in advised]
-        if brokers:
-            yield ADVICE[fate].text.format(names(brokers))
+        if brokers := [broker for broker in final.having(fate) if broker not in advised]:
+            advice = ADVICE[fate]
+            summary = advice.summary.format(names(brokers))
+            incidents.append(_down(advice.code, brokers, final, hosts, summary, advice.step))
+    commands = _commands(final, fates, hosts)
+    return Outcome(status, message, code, commands, tuple(final.may_be_down), tuple(incidents))
+
+
+def _down(
+    code: str,
+    brokers: Sequence[Broker],
+    final: FinalState,
+    hosts: Mapping[int, Host],
+    summary: str = "",
+    advice: str = "",
+) -> Incident:
+    """Return the incident of brokers that may be down, with a step for each. Without ``brokers``,
+    it is about a node that this run cannot start."""
+    steps = []
+    for broker in brokers:
+        fate = final.fates[broker]
+        text = advice or (CHECK_STATUS if ADVICE[fate].shows_status else FIX_AND_START)
+        steps.append(_step_for(str(broker), text, _command(hosts[broker.id], fate)))
+    subject = names(brokers) or "another Kafka node"
+    if not brokers:
+        steps.append(_step_for(subject, advice or "Follow the advice in the run's last message"))
+    ids = tuple(broker.id for broker in brokers)
+    return Incident(Kind.DOWN, code, summary or f"{subject} may be DOWN", ids, tuple(steps))
+
+
+def _step_for(subject: str, advice: str, command: str = "") -> Instruction:
+    return Instruction(f"For {subject}: {advice[0].lower()}{advice[1:]}", command)
 
 
 def _commands(
@@ -199,9 +251,10 @@ def _outcome_if_all_up(
     ended_by: RollingRestartError | Interrupted,
     final: FinalState,
     resume: Callable[[Sequence[int]], str],
+    has_steps: bool,
 ) -> Outcome:
     """Return the outcome of a run that leaves no broker down, with the command for the remaining
-    ones."""
+    ones. If the outcome ``has_steps``, that command is mentioned only after them."""
     status = int(ended_by.status)
     code = ended_by.code
     state = _state_after_signal(final) if isinstance(ended_by, Interrupted) else ""
@@ -212,13 +265,18 @@ def _outcome_if_all_up(
         return Outcome(status, str(ended_by), code)
     if not final.incomplete:
         return Outcome(status, f"{ended_by}{state or '. No broker is left to restart'}", code)
-    state += _describe_repeats(final)
+    commands = (resume([broker.id for broker in final.incomplete]),)
+    if has_steps:
+        when = "In the next window, and only after that" if code == "window-over" else "Only then"
+        step = f"{when}, resume the roll with the command below{_describe_repeats(final, 'It')}"
+        return Outcome(status, f"{ended_by}{state}", code, commands, resume_step=step)
     when = "In the next window" if code == "window-over" else "To restart the remaining brokers"
-    command = resume([broker.id for broker in final.incomplete])
-    return Outcome(status, f"{ended_by}{state}. {when}, run the command below", code, (command,))
+    repeats = _describe_repeats(final, "The command below")
+    message = f"{ended_by}{state}{repeats}. {when}, run the command below"
+    return Outcome(status, message, code, commands)
 
 
-def _describe_repeats(final: FinalState) -> str:
+def _describe_repeats(final: FinalState, subject: str) -> str:
     """Return which brokers the resume command restarts again and why, as sentences to append."""
     by_reason: dict[str, list[Broker]] = {}
     for broker in final.incomplete:
@@ -226,7 +284,7 @@ def _describe_repeats(final: FinalState) -> str:
             reason = final.why_again.get(broker, "not all steps completed")
             by_reason.setdefault(reason, []).append(broker)
     return "".join(
-        f". The command below restarts {names(brokers)} again: {reason}"
+        f". {subject} restarts {names(brokers)} again: {reason}"
         for reason, brokers in by_reason.items()
     )
 

@@ -16,11 +16,18 @@ from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import Refused, RegistryUnavailable
+from kafka_rolling_restart.incident import Incident, Kind
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.changes import Unreadable
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.roll.loss_messages import LOSES_DATA, SPREADS, recovery_steps, way_past
+from kafka_rolling_restart.roll.loss_messages import (
+    LOSES_DATA,
+    SPREADS,
+    recovery_steps,
+    stop_step,
+    way_past,
+)
 from kafka_rolling_restart.roll.marker import RecordedLoss, RecoveryMarker
 from kafka_rolling_restart.roll.running_settings import read_topic_settings, request_settings
 from kafka_rolling_restart.rules.hazards import TIERED_STORAGE, find_tiered_topics, is_still_lost
@@ -111,7 +118,8 @@ class RecordedLosses:
 
     def _refusal(self, lasting: list[_Lasting]) -> Refused:
         first, *others = lasting
-        sentences = [f"{first.record.node} {first.state}: {_describe(first.record)}"]
+        summary = f"{first.record.node} {first.state}"
+        sentences = [f"{summary}: {_describe(first.record)}"]
         if others:
             sentences.append(f"This also affects {names([other.record.node for other in others])}")
         if first.is_losing:
@@ -130,12 +138,14 @@ class RecordedLosses:
                 when = "NOW"
             elif loss.emptied_partition:
                 when = "if it is running without its data"
-            stops.append(f"Stop {node} {when}: {self.commands_of(node)[0]}")
+            stops.append(stop_step(node, self.commands_of(node)[0], when))
             losses[node] = replace(loss, has_run=loss.has_run or finding.is_losing)
         steps = recovery_steps(
             stops, losses, lambda node: self.commands_of(node)[1], self.election, may_have_run=True
         )
-        return Refused(". ".join(sentences), code=LOSES_DATA, steps=steps)
+        ids = tuple(node.id for node in losses)
+        incident = Incident(Kind.DATA_LOSS, LOSES_DATA, summary, ids, steps)
+        return Refused(". ".join(sentences), code=LOSES_DATA, incidents=[incident])
 
 
 def _describe(record: RecordedLoss) -> str:

@@ -1,5 +1,5 @@
-"""Apply `rules/replication.py` to a roll: warn during a wait for health, and give the steps out of
-the trouble in the last message. Nothing here decides whether the cluster is healthy."""
+"""Apply `rules/replication.py` to a roll: find its incidents during a wait for health, and advise
+on the brokers that are in no ISR. Nothing here decides whether the cluster is healthy."""
 
 import re
 from collections.abc import Collection, Iterator, Sequence
@@ -7,35 +7,38 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import NamedTuple
 
-from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
+from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, with_steps
 from kafka_rolling_restart.model.broker import counted
 from kafka_rolling_restart.model.changes import Unreadable
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
-from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.verdict import Verdict
 from kafka_rolling_restart.roll.failed_disks import describe_first_restart
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import request_settings
 from kafka_rolling_restart.roll.stall_messages import (
-    DO_NOT_STOP,
-    END_THIS_RUN,
     describe_isolation,
     isolation_key,
+    while_running,
 )
 from kafka_rolling_restart.rules.availability import some_brokers
 from kafka_rolling_restart.rules.health import UNDER_REPLICATED
 from kafka_rolling_restart.rules.out_of_sync import by_topic
 from kafka_rolling_restart.rules.replication import (
+    FIX_SUPER_USERS,
     NO_METADATA,
-    advise_on_metadata,
-    describe_metadata_causes,
+    NOT_SERVING,
+    describe_without_metadata,
+    do_writes_fail,
     find_isolated,
     find_isolated_brokers,
     find_outside_isr,
+    metadata_steps,
 )
 
 NO_METADATA_WARNING_S = 30.0  # a working controller sends the metadata within a few seconds
 ISOLATION_WARNING_S = 20.0  # followers rejoin sooner after a pause of their leader
+ISOLATION = "isolation"
 PROTOCOL = "inter.broker.protocol.version"
 SLOW = (
     "The replicas are fetching, so they need no restart. Continue once they are in sync, or "
@@ -57,7 +60,7 @@ class _Fault(NamedTuple):
 
 
 class OutageWarnings:
-    """The urgent warnings of one wait for health. Writes are failing in both of their cases."""
+    """Opens and closes the incidents of one wait for health. Writes are failing in both cases."""
 
     def __init__(self, roll: Roll) -> None:
         self._roll = roll
@@ -66,11 +69,26 @@ class OutageWarnings:
 
     def note(self, verdict: Verdict) -> None:
         state = self._roll.watch.last_state
+        if state is None or state.unknown:  # so nothing shows that an incident has ended
+            self._isolated = set()
+            return
+        self._note_metadata(verdict, state)
+        self._note_isolation(_find_isolated(self._roll, state))
+
+    def _note_metadata(self, verdict: Verdict, state: ClusterState) -> None:
+        roll = self._roll
+        incident = describe_without_metadata(state)
+        if incident is None:
+            roll.set_incidents(NO_METADATA, [])
+            return
         for reason in verdict.reasons:
             if reason.key == NO_METADATA and reason.seen_for_s >= NO_METADATA_WARNING_S:
-                text = f"{reason}. {advise_on_metadata(state)}"
-                self._roll.warn_once(text, code=reason.code, key=reason.text, is_urgent=True)
-        self._note_isolation(_find_isolated(self._roll, state))
+                incidents = [incident] if do_writes_fail(state) else []
+                text = str(reason) if incidents else with_steps(str(reason), incident.steps)
+                roll.warn_once(
+                    text, code=reason.code, key=reason.text, is_urgent=True, incidents=incidents
+                )
+                roll.set_incidents(NO_METADATA, incidents)
 
     def _note_isolation(self, partitions: Sequence[Partition]) -> None:
         roll = self._roll
@@ -79,10 +97,13 @@ class OutageWarnings:
         if has_any_recovered or not self._isolated:
             self._isolated_since = roll.clock.now()
         self._isolated = names
-        if names and roll.clock.now() - self._isolated_since >= ISOLATION_WARNING_S:
-            text = f"{describe_isolation(roll, partitions)}. {END_THIS_RUN}"
+        if not names:
+            roll.set_incidents(ISOLATION, [])
+        elif roll.clock.now() - self._isolated_since >= ISOLATION_WARNING_S:
+            incidents = [while_running(describe_isolation(roll, partitions))]
             key = isolation_key(partitions)
-            roll.warn_once(text, code=UNDER_REPLICATED, key=key, is_urgent=True)
+            roll.warn_once("", code=UNDER_REPLICATED, key=key, incidents=incidents)
+            roll.set_incidents(ISOLATION, incidents)
 
 
 def _running_ids(roll: Roll, state: ClusterState) -> set[int]:
@@ -105,26 +126,42 @@ def _find_outside_isr(roll: Roll) -> frozenset[int]:
     return find_outside_isr(state, _running_ids(roll, state)) if state else frozenset()
 
 
-def describe_outage(roll: Roll, state: ClusterState | None, may_be_brief: bool = False) -> str:
-    """Return the steps for a broker that has no metadata or is isolated, or "" if there is none.
-    ``may_be_brief``: the run has not waited to see whether the followers return."""
-    if advice := advise_on_metadata(state):
-        return advice  # without a working controller, the ISRs mean nothing
-    isolated = _find_isolated(roll, state)
-    if not isolated:
-        return ""
-    steps = describe_isolation(roll, isolated)
-    if may_be_brief:
-        steps += (
-            ". Follow these steps only if the replicas stay out of the ISR for more than "
-            f"{ISOLATION_WARNING_S:g} s"
-        )
-    return steps
+def _describe_outage(roll: Roll, state: ClusterState | None) -> list[Incident]:
+    """Return what one check shows of a broker that has no metadata or is isolated."""
+    if incident := describe_without_metadata(state):
+        return [incident]  # without a working controller, the ISRs mean nothing
+    if isolated := _find_isolated(roll, state):
+        return [describe_isolation(roll, isolated)]
+    return []
+
+
+def find_suspicions(roll: Roll) -> list[Incident]:
+    """Return the outage that the last check shows, whether or not it has lasted."""
+    wait = Instruction(
+        "Follow the next steps only if the replicas stay out of the ISR for more than "
+        f"{ISOLATION_WARNING_S:g} s"
+    )
+    return [
+        replace(outage, steps=(wait, *outage.steps)) if outage.kind is Kind.ISOLATED else outage
+        for outage in _describe_outage(roll, roll.watch.last_state)
+    ]
+
+
+def find_denying_brokers(roll: Roll) -> list[Incident]:
+    """Return the incident of the brokers that have no metadata, and have left the ISRs. They
+    probably deny the controller's requests."""
+    state = roll.watch.last_state
+    ids = _find_outside_isr(roll) & state.without_metadata if state else ()
+    if state is None or not ids:
+        return []
+    summary = f"no metadata has arrived on {some_brokers(ids)}, which cannot serve without it"
+    steps = metadata_steps(state, FIX_SUPER_USERS)
+    return [Incident(Kind.NO_METADATA, NOT_SERVING, summary, tuple(sorted(ids)), steps)]
 
 
 def how_to_accept(roll: Roll, verdict: Verdict) -> str:
     """Return `Verdict.how_to_accept`, unless that option would spread the fault of a broker."""
-    if describe_outage(roll, roll.watch.last_state) or _find_outside_isr(roll):
+    if find_suspicions(roll) or _find_outside_isr(roll):
         return ""
     return verdict.how_to_accept
 
@@ -166,8 +203,7 @@ def _find_fault(roll: Roll, state: ClusterState, ids: frozenset[int]) -> _Fault 
     if advice := _describe_protocol(roll, state, min(ids)):
         return _Fault(advice, reason=f"it needs the corrected {PROTOCOL}")
     if ids & state.without_metadata:
-        advice = f"No metadata has arrived there. {describe_metadata_causes(state)}"
-        return _Fault(advice, reason="it has no metadata")
+        return _Fault("The steps below lead to the cause", reason="it has no metadata")
     if ids <= roll.watch.out_of_sync.fetches.stopped_followers(roll.clock.now()):
         advice = "The replicas have not advanced while their leaders did, so check the log there"
         return _Fault(advice, reason="its replicas have stopped fetching")
@@ -224,23 +260,14 @@ def _dotted(version: Version) -> str:
     return ".".join(map(str, version))
 
 
-def with_advice(roll: Roll, outcome: Outcome) -> Outcome:
-    """Add the steps that end an outage to the last message of a run that has stopped for another
-    reason, such as Ctrl-C."""
-    advice = describe_outage(roll, roll.watch.last_state, may_be_brief=True)
-    is_given = advice in outcome.message or DO_NOT_STOP in outcome.message
-    if is_given or outcome.status == ExitStatus.DONE:
-        return outcome
-    return replace(outcome, message=f"{outcome.message}. {advice}")
-
-
 @contextmanager
 def explaining_lock_failure(roll: Roll) -> Iterator[None]:
     """If the block fails to use the lock, look for an isolated broker. As the coordinator of the
-    lock's group, such a broker cannot write, and the run would never reach a health check."""
+    lock's group, such a broker cannot write, and the run would never reach a health check. The
+    failure confirms what a single check shows."""
     try:
         yield
     except RegistryUnavailable as error:
         if roll.registry.is_kraft and not error.is_permanent:
-            error.advice = describe_outage(roll, roll.watch.read_state()) or error.advice
+            error.incidents = tuple(_describe_outage(roll, roll.watch.read_state()))
         raise

@@ -3,20 +3,22 @@
 import re
 import shlex
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
+from kafka_rolling_restart.incident import END_THIS_RUN, Incident, Instruction, Kind, Place
 from kafka_rolling_restart.model.broker import Broker, counted
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.availability import some_brokers
+from kafka_rolling_restart.rules.health import UNDER_REPLICATED
 from kafka_rolling_restart.rules.out_of_sync import by_topic
 from kafka_rolling_restart.rules.replication import find_isolated
 
+STALLED = "clients-stalled"
 MAX_NAMES = 5  # topics or groups in a message
 # A new leader drops silent followers within 1.5 times replica.lag.time.max.ms, by default 30 s.
 ISR_SHRINK_S = 45.0
-DO_NOT_STOP = "DO NOT STOP"  # a message gives the steps for an isolated broker only once
-END_THIS_RUN = "End this run (q or Ctrl-C) before you intervene on a broker"
 CHECK_ISR = (
     "Do not stop a broker that has become the only in-sync replica of replicated partitions: first "
     "undo the change that keeps the other brokers from connecting to it. To find out, wait until "
@@ -78,76 +80,99 @@ def settled_state(roll: Roll, stalls: Sequence[Stall]) -> ClusterState | None:
     return state
 
 
-def advice(
-    roll: Roll, stalls: Sequence[Stall], state: ClusterState | None, is_running: bool = False
-) -> str:
-    """Return what to do about stalls. ``state`` has the ISRs, if they are known. ``is_running``:
-    this run is still waiting for the stalls."""
-    sentences = []
-    isolated = isolated_by(stalls, state)
+def while_running(incident: Incident) -> Incident:
+    """Return an incident for a run that is still waiting, and would react to an intervention."""
+    steps = sorted([*incident.steps, END_THIS_RUN], key=lambda step: step.place)
+    return replace(incident, steps=tuple(steps))
+
+
+def describe_lockout(
+    roll: Roll, stalls: Sequence[Stall], state: ClusterState | None
+) -> list[Incident]:
+    """Return the lockout of these stalls, followed by the isolation of their brokers if a stop
+    would take partitions offline. ``state`` has the ISRs, if they are known."""
+    ids = tuple(stall.broker_id for stall in stalls)
+    verb = "are"
+    steps = []
     groups = {group for stall in stalls for group in stall.groups}
     if len(groups) == 1 and not any(stall.topics for stall in stalls):
-        then = "this run continues by itself" if is_running else "resume the roll"
-        sentences += [
+        verb = "may be"
+        text = (
             f"First check the consumers of group {groups.pop()}, because one bad record or one "
-            "slow consumer can also cause this",
-            f"Once they commit again, {then}",
-            "Follow the steps below only if they cannot fetch from the broker",
-        ]
-    if is_running:
-        sentences.append(END_THIS_RUN)
-    ids = [stall.broker_id for stall in stalls]
-    if isolated:
-        sentences.append(describe_isolation(roll, isolated, ids))
+            "slow consumer can also cause this. Once they commit again, this run continues by "
+            "itself, or can be resumed if it has ended. Follow the other steps only if they cannot "
+            "fetch from the broker"
+        )
+        steps.append(Instruction(text, place=Place.FIRST))
+    isolation = []
+    if isolated := isolated_by(stalls, state):
+        isolation.append(describe_isolation(roll, isolated, ids))
+        steps += isolation[0].steps
     else:
         if state is None or state.unknown:
-            sentences.append(CHECK_ISR)
-        sentences.append(_describe_steps(roll, ids))
-    sentences.append(f"If the restart is not the cause, resume with {ignore_option(roll, stalls)}")
+            steps.append(Instruction(CHECK_ISR))
+        steps += _lockout_steps(roll, ids)
     if not roll.marker.is_stored:
-        sentences.append(
-            "The stall could not be recorded in the cluster, so do not resume before the fix"
-        )
-    return ". ".join(sentences)
-
-
-def _describe_steps(roll: Roll, ids: Sequence[int]) -> str:
-    """Return the steps of the guide's procedure for a lockout."""
-    commands = ", ".join(f"`{roll.hosts[node].stop_by_hand}`" for node in ids if node in roll.hosts)
-    stop = f" ({commands})" if commands else ""
-    verb, whom, condition = "is", "it", ""
-    if len(ids) > 1:
-        verb, whom, condition = "are", "them", ", as far as min ISR allows"
-    return (
-        f"The outage lasts until {some_brokers(ids)} {verb} stopped or fixed. 1. Stop "
-        f"{whom}{stop}{condition}. 2. {_describe_causes(roll, ids)}. 3. Start "
-        f"{whom} again. 4. Resume the roll, but after a downgrade only once the clients are "
-        "upgraded"
+        text = "The stall could not be recorded in the cluster, so do not resume before the fix"
+        steps.append(Instruction(text))
+    option = ignore_option(roll, stalls)
+    text = f"Only if the restart is not the cause, add {option} to the resume command"
+    steps.append(Instruction(text, place=Place.LAST))
+    summary = (
+        f"clients {verb} LOCKED OUT of {some_brokers(ids)}: {describe_traffic(stalls)} stopped "
+        "there after the restart"
     )
+    lockout = Incident(
+        Kind.LOCKOUT, code=STALLED, summary=summary, broker_ids=ids, steps=tuple(steps)
+    )
+    return [lockout, *isolation]
+
+
+def _lockout_steps(roll: Roll, ids: Sequence[int]) -> list[Instruction]:
+    """Return the steps of the guide's procedure for a lockout."""
+    condition = ", as far as min ISR allows" if len(ids) > 1 else ""
+    stops = []
+    starts = []
+    for broker_id in ids:
+        host = roll.hosts.get(broker_id)
+        text = f"Stop broker {broker_id}{condition}. The outage lasts until it is stopped or fixed"
+        stops.append(Instruction(text, host.stop_by_hand if host else ""))
+        text = f"Start broker {broker_id} again"
+        starts.append(Instruction(text, host.start_by_hand if host else ""))
+    downgrade = "If the fix was a downgrade of Kafka, upgrade the clients before you resume"
+    return [*stops, Instruction(_describe_causes(roll, ids)), *starts, Instruction(downgrade)]
 
 
 def describe_isolation(
     roll: Roll, partitions: Sequence[Partition], stalled_ids: Sequence[int] = ()
-) -> str:
-    """Return the steps for the brokers whose stop would take these partitions offline."""
-    leaders = sorted({partition.isr[0] for partition in partitions})
-    ids = stalled_ids or leaders
-    hosts = [roll.hosts[node] for node in ids if node in roll.hosts]
-    commands = "".join(
-        f". Run `{host.stop_by_hand}`, and once its process has exited, `{host.start_by_hand}`"
-        for host in hosts
+) -> Incident:
+    """Return the incident of the brokers whose stop would take these partitions offline."""
+    leaders = tuple(sorted({partition.isr[0] for partition in partitions}))
+    whom = some_brokers(leaders)
+    summary = (
+        f"DO NOT STOP {whom} yet: no other replica is in sync, so a stop would leave "
+        f"{counted(len(partitions), 'partition')} without a leader ({by_topic(partitions)})"
     )
-    whom = "it" if len(ids) == 1 else f"{some_brokers(ids)}, one at a time"
-    return (
-        f"{DO_NOT_STOP} {some_brokers(leaders)} yet: no other replica is in sync, so a stop would "
-        f"leave {counted(len(partitions), 'partition')} without a leader ({by_topic(partitions)}). "
-        "The other brokers probably cannot authenticate to it or reach it, as after a change of "
-        "the inter-broker credentials, certificate or listener. 1. Undo that change on every host. "
-        "Restore a SCRAM password in Kafka too, which ends the outage without a restart. 2. Wait "
-        "until the other replicas are back in the ISR. If only a restart applies the fix, as with "
-        "a certificate, do not wait: those partitions are then offline until the broker is back. "
-        f"3. Restart {whom}{commands}. 4. Resume the roll"
-    )
+    steps = [
+        Instruction(
+            "Undo any change of the inter-broker credentials, certificate or listener on every "
+            f"host: the other brokers probably cannot authenticate to {whom} or reach it. Restore "
+            "a SCRAM password in Kafka too, which ends the outage without a restart"
+        ),
+        Instruction(
+            "Wait until the other replicas are back in the ISR. If only a restart applies the "
+            "fix, as with a certificate, do not wait: those partitions are then offline until the "
+            "broker is back"
+        ),
+    ]
+    for number, broker_id in enumerate(stalled_ids or leaders):
+        host = roll.hosts.get(broker_id)
+        when = "Once that broker is back" if number else "Only then"
+        text = f"{when}, restart broker {broker_id}, so that it reads the restored files. Stop it"
+        steps.append(Instruction(text, host.stop_by_hand if host else ""))
+        text = f"Once its process has exited, start broker {broker_id}"
+        steps.append(Instruction(text, host.start_by_hand if host else ""))
+    return Incident(Kind.ISOLATED, UNDER_REPLICATED, summary, leaders, tuple(steps))
 
 
 def _describe_causes(roll: Roll, ids: Sequence[int]) -> str:

@@ -9,20 +9,23 @@ from kafka_rolling_restart.cluster.catch_up import CatchUp
 from kafka_rolling_restart.cluster.streak import NeverHealthy, wait_until_healthy
 from kafka_rolling_restart.cluster.watch import RollPosition
 from kafka_rolling_restart.errors import EndedEarly, Refused, RegistryDenied
+from kafka_rolling_restart.incident import Incident
 from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.progress import State, Step, duration
 from kafka_rolling_restart.model.verdict import Health, Verdict, some
-from kafka_rolling_restart.roll import open_checks, replication
+from kafka_rolling_restart.roll import left_down, open_checks, replication
 from kafka_rolling_restart.roll.addresses import require_same_addresses
-from kafka_rolling_restart.roll.clients import STALLED, ClientChecks
+from kafka_rolling_restart.roll.clients import ClientChecks
 from kafka_rolling_restart.roll.crashes import require_no_crashes
-from kafka_rolling_restart.roll.failed_disks import describe_failed_disks, warn_of_failed_disks
+from kafka_rolling_restart.roll.failed_disks import advise_on_failed_disks, warn_of_failed_disks
 from kafka_rolling_restart.roll.leaders import (
     WITHOUT_ELECTIONS,
     Elected,
     wait_for_preferred_leaders,
 )
+from kafka_rolling_restart.roll.offline import find_offline_partitions
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.stall_messages import STALLED
 from kafka_rolling_restart.roll.throttles import describe_leftover_throttles
 from kafka_rolling_restart.rules.batches import eligible
 from kafka_rolling_restart.settings.run import HealthRule
@@ -109,6 +112,7 @@ def wait_for_health(
             has_warned = _warn_of_long_catch_up(roll, catch_up)
         _note_blips(roll, verdict)
         outage_warnings.note(verdict)
+        left_down.note(roll, verdict)
         snapshot = verdict.snapshot or roll.progress.snapshot
         verdicts.append((verdict, snapshot.under_replicated if snapshot else None))
         roll.update_progress(
@@ -133,14 +137,12 @@ def wait_for_health(
     except NeverHealthy as error:
         limit = f"{roll.rule.limit:g} s (--unhealthy-time-limit)"
         text = f"the cluster was not healthy for {limit}: {error}"
-        failed_disks = describe_failed_disks(roll.watch.last_state)
-        if clients and (advice := clients.advice()):
-            text = _join(text, failed_disks, advice, _describe_throttles(roll))
-            raise EndedEarly(text, code=STALLED) from error
+        if clients and clients.find_incidents():
+            text = _join(text, advise_on_failed_disks(roll), _describe_throttles(roll))
+            incidents = _find_incidents(roll, verdicts[-1][0])
+            raise EndedEarly(text, code=STALLED, incidents=incidents) from error
         had_blips = roll.blips.count - earlier_blips >= FREQUENT
-        cause = _join(failed_disks, replication.describe_outage(roll, roll.watch.last_state))
-        cause = cause or _advice_on_lag(roll, catch_up, error.was_cut_short)
-        cause = _join(cause, _describe_throttles(roll))
+        cause = _describe_cause(roll, catch_up, error.was_cut_short)
         raise _never_healthy(roll, text, verdicts, had_blips, cause) from error
     if not open_checks.close(roll):  # the cluster is unhealthy for as long as a loss is suspected
         wait_for_health(roll, rule, postponed, before_streak, will_be_repeated)
@@ -187,13 +189,24 @@ def _never_healthy(
     advice = ""
     if had_blips and not roll.availability.isr_grace:
         advice = roll.blips.advice
-    if roll.touched:
-        text += f". {_join(advice, cause) or what_to_do(verdicts, roll.progress.count)}"
-        return EndedEarly(text, code="cluster-not-healthy")
     last, _ = verdicts[-1]
-    advice = advice or f"Fix this, then try again.{replication.how_to_accept(roll, last)}"
-    text += f". No broker was touched. {_join(cause, advice)}"
-    return Refused(text, code="cluster-not-healthy")
+    incidents = _find_incidents(roll, last)
+    has_steps = bool(incidents or roll.progress.incidents or replication.find_suspicions(roll))
+    if roll.touched:
+        advice = _join(advice, cause)
+        if not advice and not has_steps:
+            advice = what_to_do(verdicts, roll.progress.count)
+        return EndedEarly(_join(text, advice), code="cluster-not-healthy", incidents=incidents)
+    if not advice:
+        accept = "" if roll.left_down else replication.how_to_accept(roll, last)
+        advice = _join("" if has_steps else "Fix this, then try again", accept)
+    text = _join(text, "No broker was touched", cause, advice)
+    return Refused(text, code="cluster-not-healthy", incidents=incidents)
+
+
+def _find_incidents(roll: Roll, last: Verdict) -> list[Incident]:
+    """Return the incidents that only a failed wait confirms. The others are open already."""
+    return [*replication.find_denying_brokers(roll), *find_offline_partitions(roll, last)]
 
 
 def _describe_throttles(roll: Roll) -> str:
@@ -219,11 +232,19 @@ def _warn_of_long_catch_up(roll: Roll, catch_up: CatchUp) -> bool:
     return True
 
 
+def _describe_cause(roll: Roll, catch_up: CatchUp, was_cut_short: bool) -> str:
+    """Return sentences about why a wait has failed, other than those of an incident, or ""."""
+    cause = advise_on_failed_disks(roll)
+    if not cause and not replication.find_suspicions(roll):
+        cause = _advice_on_lag(roll, catch_up, was_cut_short)
+    return _join(cause, _describe_throttles(roll))
+
+
 def _advice_on_lag(roll: Roll, catch_up: CatchUp, was_cut_short: bool) -> str:
     """Return sentences about the lagging replicas after a failed wait, other than those about
     throttles, or "" if nothing is known."""
     topics = {partition.topic for partition in roll.watch.under_replicated}
-    if not topics:
+    if all(partition.leader is None for partition in roll.watch.under_replicated):
         return ""
     throttled = roll.registry.leftover_throttles(sorted(topics)).keys()
     advice = ""

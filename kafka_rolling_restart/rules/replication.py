@@ -9,12 +9,15 @@
 
 from collections.abc import Collection
 
+from kafka_rolling_restart.incident import Incident, Instruction, Kind
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.model.verdict import Reason
 from kafka_rolling_restart.rules.availability import some_brokers
 from kafka_rolling_restart.rules.out_of_sync import missing
 
 NO_METADATA = "no metadata"  # the key of the reason
+NOT_SERVING = "not-serving"
+FIX_SUPER_USERS = "If a broker denies its requests instead, correct that broker's super.users"
 
 
 def find_without_metadata(state: ClusterState | None) -> frozenset[int]:
@@ -33,34 +36,41 @@ def judge_metadata(state: ClusterState) -> list[Reason]:
     text = (
         f"{some_brokers(ids)} {verb} no metadata: {name_controller(state)} has sent {whom} nothing"
     )
-    return [Reason(NO_METADATA, text, code="not-serving")]
+    return [Reason(NO_METADATA, text, code=NOT_SERVING)]
 
 
 def name_controller(state: ClusterState) -> str:
     return "the controller" if state.leader is None else f"the controller (broker {state.leader})"
 
 
-def advise_on_metadata(state: ClusterState | None) -> str:
-    """Return what to do about the brokers of `find_without_metadata`, or "" if there are none."""
+def describe_without_metadata(state: ClusterState | None) -> Incident | None:
+    """Return the incident of the brokers of `find_without_metadata`, if there are any. It is only a
+    suspicion unless `do_writes_fail`."""
     ids = find_without_metadata(state)
     if state is None or not ids:
-        return ""
-    advice = f"{describe_metadata_causes(state)}, and then restart it by hand"
-    if with_replicas := ids - state.without_replicas:
-        return (
-            f"WRITES FAIL on the partitions of {some_brokers(with_replicas)} for as long as the "
-            f"metadata is missing. {advice}"
+        return None
+    summary = f"{some_brokers(ids)} cannot serve without metadata"
+    if do_writes_fail(state):
+        summary = (
+            f"WRITES FAIL on the partitions of {some_brokers(ids - state.without_replicas)}, "
+            f"because {name_controller(state)} has sent no metadata there"
         )
-    return advice
+    steps = metadata_steps(state, f"{FIX_SUPER_USERS}, and then restart it by hand")
+    return Incident(Kind.NO_METADATA, NOT_SERVING, summary, tuple(sorted(ids)), steps)
 
 
-def describe_metadata_causes(state: ClusterState) -> str:
-    text = f"Check the log of {name_controller(state)}"
-    if command := state.new_controller_command:
-        text += f". If it has stopped working, elect another controller: `{command}`"
-    if state.new_controller_needs:
-        text += f" ({state.new_controller_needs})"
-    return f"{text}. If a broker denies its requests instead, correct that broker's super.users"
+def do_writes_fail(state: ClusterState) -> bool:
+    return bool(find_without_metadata(state) - state.without_replicas)
+
+
+def metadata_steps(state: ClusterState, if_denied: str) -> tuple[Instruction, ...]:
+    steps = [Instruction(f"Check the log of {name_controller(state)}")]
+    if state.new_controller_command:
+        text = "If it has stopped working, elect another controller"
+        if state.new_controller_needs:
+            text += f" ({state.new_controller_needs})"
+        steps.append(Instruction(text, state.new_controller_command))
+    return (*steps, Instruction(if_denied))
 
 
 def find_isolated(state: ClusterState | None, broker_ids: Collection[int]) -> list[Partition]:

@@ -58,7 +58,8 @@ class CompletedRun:
 
     @property
     def last_message(self) -> str:
-        return ending_of(self._lines).message
+        """The last message with its steps."""
+        return ending_of(self._lines).text
 
     @property
     def code(self) -> str:

@@ -9,6 +9,7 @@ from .base import BaseLab
 from .cache import LabCache, kind_of_lab
 from .kraft import KraftLab
 from .lab import Lab, Mode
+from .pager import Pager
 from .prerequisites import missing
 
 
@@ -73,6 +74,13 @@ def begin_migration(lab_cache: LabCache) -> Callable[..., Lab]:
         return lab_cache.hold(unique_kind, partial(Lab, mode=mode, controllers=controllers))
 
     return boot
+
+
+@pytest.fixture
+def pager() -> Iterator[Pager]:
+    with Pager() as pager:
+        yield pager
+        pager.shutdown()
 
 
 @pytest.fixture

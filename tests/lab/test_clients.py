@@ -103,6 +103,19 @@ def test_client_lockout_is_limited_to_one_broker_until_it_is_fixed(kraft_lab: Kr
     assert kraft_lab.observer.nodes_with_new_pid() == [1, 2, 3]
 
 
+@pytest.mark.usefixtures("applications")
+def test_lockout_pages(kraft_lab: KraftLab, pager) -> None:
+    bad_settings = {host: other_sasl_mechanism(host) for host in kraft_lab.hosts}
+    options = "--watch-clients --check-count 6 --unhealthy-time-limit 30"
+    with misconfigured(kraft_lab, bad_settings):
+        stopped = pager.run_job(kraft_lab, options, ExitCode.ENDED_EARLY)
+        pager.assert_paged("clients are LOCKED OUT of broker")
+
+    # This also clears the recorded lockout for the next test.
+    resume = f"{stopped.commands[-1]} --check-interval 1"
+    assert run_printed_command(resume, kraft_lab.env, ROLL_TIMEOUT).exit_code == 0
+
+
 @pytest.fixture
 def one_group_on_its_own_listener(kraft_lab: KraftLab) -> Iterator[None]:
     plaintext = f"bootstrap.servers={kraft_lab.bootstrap}"

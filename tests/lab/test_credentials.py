@@ -97,17 +97,17 @@ def test_advice_ends_the_outage_after_a_password_was_changed_in_place(boot, opti
         later_run = run(lab, "--unhealthy-time-limit 10", ExitCode.REFUSED)
 
         assert lab.observer.nodes_with_new_pid() == [first.id]
-        for warning in re.findall(".*Stop it.*", interrupted.output):  # before the ISR shrank
+        for warning in re.findall(".*Stop broker .*", interrupted.output):  # before the ISR shrank
             assert "Do not stop a broker that has become the only in-sync replica" in warning
         for result in (interrupted, later_run):
             assert f"DO NOT STOP broker {first.id}" in result.last_message
-            assert "Stop it" not in result.last_message
+            assert "Stop broker" not in result.last_message
 
         lab.add_user("kafka", "old-secret", acls=())
         edit(lab.hosts, "new-secret", "old-secret")
         lab.wait_healthy()
         with Producer(lab.broker_list, TOPIC) as producer:
-            stop, start = re.findall("`(.*?)`", interrupted.last_message)
+            stop, start = re.findall("^#    (.*)", interrupted.stderr, re.MULTILINE)
             assert run_printed_command(stop, lab.env).exit_code == 0
             wait_for("the broker has exited", lambda: not first.is_up(), 60)
             assert leader_ids(lab) == {host.id for host in hosts[1:]}
@@ -123,7 +123,7 @@ def test_advice_ends_the_outage_after_a_password_was_changed_in_place(boot, opti
 
 @each_cluster
 @pytest.mark.parametrize("coordinates_lock", [False, True])
-def test_isolated_broker_is_named_without_watching_clients(boot, options, coordinates_lock):
+def test_isolated_broker_is_named_without_watching_clients(boot, pager, options, coordinates_lock):
     lab = boot(SecuredLab, **options)
     with mixed_traffic(lab, f"bootstrap.servers={lab.bootstrap}", ["orders", "clicks"]):
         wait_for("the lock has a coordinator", lambda: bool(lab.lock_coordinator()), 60)
@@ -135,8 +135,9 @@ def test_isolated_broker_is_named_without_watching_clients(boot, options, coordi
         edit(lab.hosts, "old-secret", "new-secret")
 
         streak = "--check-count 16 --check-interval 5 --unhealthy-time-limit 45"
-        options = f"--broker-ids {first.id} --elect-preferred-leaders {streak} --quiet"
-        stopped = run(lab, options, ExitCode.ENDED_EARLY)
+        options = f"--broker-ids {first.id} --elect-preferred-leaders {streak}"
+        stopped = pager.run_job(lab, options, ExitCode.ENDED_EARLY)
+        pager.assert_paged(f"DO NOT STOP broker {first.id}")
         dry_run = run(lab, "--dry-run", ExitCode.REFUSED)
         later_run = run(lab, "--unhealthy-time-limit 10", ExitCode.REFUSED)
 

@@ -55,13 +55,14 @@ def throttle_both_followers(lab, topic):
     wait_for("the leader is alone", lambda: topic.under_replicated()[0].isr == (1,), TIMEOUT)
 
 
-def test_throttle_on_both_followers_is_named_and_no_broker_is_called_isolated(boot):
+def test_throttle_on_both_followers_is_named_and_no_broker_is_called_isolated(boot, pager):
     lab = boot(KraftLab, version="3.9", controllers=1)
     with BusyTopic(lab, "leftover") as topic, writes(topic, 1_000_000):
         throttle_both_followers(lab, topic)
 
-        result = run(lab, "--unhealthy-time-limit 50", ExitCode.REFUSED)
+        result = pager.run_job(lab, "--unhealthy-time-limit 50", ExitCode.REFUSED)
 
+    pager.assert_silent()
     assert "waiting for broker 2, broker 3 (leftover: 1)" in result.last_message
     assert f"--delete-config {','.join(THROTTLED_REPLICAS)}" in result.last_message
     assert "DO NOT STOP" not in result.output

@@ -19,6 +19,7 @@ from .lab import Lab
 from .producer import Producer
 
 NO_METRICS = "--metrics none"
+QUICK = "--check-interval 0.5 --check-count 2"
 PIN = "inter.broker.protocol.version"
 ROLL_TIMEOUT = 600.0  # s
 
@@ -45,15 +46,18 @@ def make_controller_resign(lab):
 
 
 @pytest.mark.parametrize(("version", "metrics"), [("2.8", NO_METRICS), ("3.9", "")])
-def test_roll_stops_at_the_first_broker_after_the_controller_has_resigned(boot, version, metrics):
+def test_roll_stops_at_the_first_broker_after_the_controller_has_resigned(
+    boot, pager, version, metrics
+):
     lab = boot(Lab, brokers=4, version=version)
     pids = lab.pids()
     controller = make_controller_resign(lab)
     # The tool reads the partitions from the brokers with the lowest ids, so it needs neither.
     _third, second, first = (host.id for host in lab.hosts if host.id != controller)
 
-    options = f"{metrics} --broker-ids {first},{second} --unhealthy-time-limit"
-    stopped = run(lab, f"{options} 60 --quiet", ExitCode.ENDED_EARLY)
+    options = f"{metrics} {QUICK} --broker-ids {first},{second} --unhealthy-time-limit 60"
+    stopped = pager.run_job(lab, options, ExitCode.ENDED_EARLY)
+    pager.assert_paged(f"WRITES FAIL on the partitions of broker {first}")
     health = lab.run("-t", "lab", "--health", *metrics.split())
     print(health.output)
     later = resume(lab, stopped)
@@ -62,13 +66,21 @@ def test_roll_stops_at_the_first_broker_after_the_controller_has_resigned(boot, 
     assert [node for node in pids if lab.pids()[node] != pids[node]] == [first]
     assert stopped.stderr.count("delete /controller") == 2  # a warning, and the last message
     for text in (stopped.last_message, later.last_message, health.stderr):
-        assert f"broker {first} has no metadata" in text
+        assert f"broker {first} has no metadata" in text.lower()
         assert f"the controller (broker {controller})" in text
-        assert f"`zookeeper-shell.sh {lab.zookeeper} delete /controller`" in text
+        assert f"zookeeper-shell.sh {lab.zookeeper} delete /controller" in text
         assert "--accept-out-of-sync" not in text
 
     lab.client.delete("/controller")
     assert_finished(lab, resume(lab, stopped), {second: pids[second]})
+
+
+def test_canary_stop_and_sound_roll_page_nobody(lab, pager):
+    pager.run_job(lab, f"{QUICK} --canary 1", ExitCode.ENDED_EARLY)
+    pager.assert_silent()
+
+    pager.run_job(lab, QUICK, 0)
+    pager.assert_silent()
 
 
 class AclLab(Lab):

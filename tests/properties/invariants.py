@@ -635,6 +635,24 @@ def slowest_response_s(schedule: Schedule) -> float:
     )
 
 
+def exit_code_5_has_an_incident(run: SimulatedRun) -> None:
+    """With exit code 5, somebody is paged, and the last message begins with the reason."""
+    if run.result.exit_code != 5:
+        return
+    incidents = run.world.outcome.incidents
+    assert incidents
+    assert f": {incidents[0].summary}" in run.world.ending.message
+    assert all(incident.steps for incident in incidents)
+
+
+def finished_roll_pages_nobody(run: SimulatedRun) -> None:
+    """A roll that exits with code 0 has had no incident at any time. No schedule has a fault that
+    would be one, and then ends by itself."""
+    if run.result.exit_code == 0:
+        assert not run.world.outcome.incidents
+        assert not run.world.report_file.incidents
+
+
 def lists_down_nodes_with_recovery_commands(run: SimulatedRun) -> None:
     """With exit code 5, the final message has a problem code, lists nodes, and gives commands.
 
@@ -646,7 +664,7 @@ def lists_down_nodes_with_recovery_commands(run: SimulatedRun) -> None:
     ending = run.world.ending
     allowed_commands = set()
     for server in run.world.servers:
-        if re.search(rf"(broker|controller) {server.id} \(n", ending.message):
+        if re.search(rf"(?i)(broker|controller) {server.id} \(n", ending.message):
             host = run.world.hosts[server.id - 1]
             allowed_commands.add(host.start_by_hand)
             if may_get_status_command(run, server):

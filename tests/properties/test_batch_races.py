@@ -458,7 +458,7 @@ def test_neighbours_that_also_went_down_are_reported_after_a_second_signal() -> 
     )
 
     assert world.run().exit_code == ExitStatus.BROKER_DOWN
-    message = world.ending.message
+    message = world.ending.message.lower()
     assert all(f"broker {broker_id} (n1)" in message for broker_id in (1, 2, 3))
     assert all(f'"id": {broker_id}' in world.lock.marker for broker_id in (1, 2, 3))
 

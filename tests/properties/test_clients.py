@@ -265,8 +265,8 @@ def test_locked_out_topic_and_group_are_both_recorded_and_reported(rate, signals
     both_kinds = "writes to topic ledger and commits of consumer group shipping"
     assert any(both_kinds in line and "is held" in line for line in world.console.errors)
     assert both_kinds in world.ending.message
-    assert "--ignore-clients=ledger,shipping" in world.ending.message
-    assert "First check the consumers" not in world.ending.message
+    assert "--ignore-clients=ledger,shipping" in world.ending.text
+    assert "First check the consumers" not in world.ending.text
 
 
 def test_group_is_recorded_if_the_run_is_ended_at_the_first_warning_about_a_topic():
@@ -339,7 +339,7 @@ def test_hold_for_one_group_is_extended_to_groups_that_commit_less_often():
     assert "consumer group shipping stopped" in world.console.errors[0]
     (lockout,) = read(world.registry.read_marker())
     assert lockout.groups == ("reports", "search", "shipping")
-    assert "First check the consumers" not in world.ending.message
+    assert "First check the consumers" not in world.ending.text
 
 
 @pytest.mark.parametrize("interval_s", effort([20.0], full=[12.0, 20.0]))
@@ -580,7 +580,7 @@ def test_hold_is_printed_with_quiet_and_the_final_message_gives_the_stop_command
     assert exit_code == 143
     assert world.roll.clients.holds  # the stall is blocking the next stop
     assert "The next stop is held" in world.console.lines[0]  # before the line about the signal
-    assert world.hosts[0].stop_by_hand in world.ending.message
+    assert world.hosts[0].stop_by_hand in world.ending.text
 
 
 def test_lockouts_of_one_batch_are_all_recorded():
@@ -738,8 +738,8 @@ def test_repair_of_one_kind_does_not_end_a_lockout_of_both(repaired, stalled):
     assert world.run().exit_code == ExitStatus.REFUSED
 
     assert world.stopped_ids == []
-    assert f"--ignore-clients={stalled}" in world.ending.message
-    assert repaired not in world.ending.message
+    assert f"--ignore-clients={stalled}" in world.ending.text
+    assert repaired not in world.ending.text
     (lockout,) = world.roll.marker.lockouts
     assert lockout.stall.names == ("ledger", "shipping")
 
@@ -765,7 +765,7 @@ def test_unreadable_group_beside_a_repaired_topic_is_not_blamed_on_the_broker(er
 
     assert world.run().exit_code == ExitStatus.REFUSED
     assert reason in world.ending.message
-    assert "--ignore-clients=shipping" in world.ending.message
+    assert "--ignore-clients=shipping" in world.ending.text
 
 
 @pytest.mark.parametrize("repair_s", [150, 5000], ids=["hold ends", "hold lasts"])
@@ -789,7 +789,7 @@ def test_new_hold_for_the_topic_does_not_erase_the_recorded_group(repair_s):
     assert world.stopped_ids == [1]
     (lockout,) = read(world.registry.read_marker())
     assert lockout.stall.names == ("ledger", "shipping")
-    assert re.search(r"--ignore-clients=\S*shipping", world.ending.message)
+    assert re.search(r"--ignore-clients=\S*shipping", world.ending.text)
 
 
 def test_expired_lockout_is_cleared_and_does_not_block_the_run():

@@ -113,4 +113,7 @@ def test_a_kill_at_any_moment_never_leaves_a_broker_down(schedule: Schedule) -> 
 @settings(simulation_settings, max_examples=EXAMPLES or DEFAULT_EXAMPLES)
 @given(GOOD_SCHEDULES)
 def test_good_roll_has_no_urgent_warning_although_followers_lag(schedule: Schedule) -> None:
-    assert World(schedule).run_quietly() == (0, "")
+    world = World(schedule)
+
+    assert world.run_quietly() == (0, "")
+    assert (world.report_file.incidents, world.outcome.incidents) == ([], ())

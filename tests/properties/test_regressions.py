@@ -773,7 +773,9 @@ OUTPUT_CASES = {
             ),
         ),
         expected_text=(
-            "for broker 1 (n1) has since exited [broker-down]\nssh n1 'service kafka1 start'"
+            "for broker 1 (n1) has since exited [broker-down]\n"
+            "# 1. For broker 1 (n1): fix any cause that the run has reported. Then, if it is not "
+            "running, run its command below\nssh n1 'service kafka1 start'"
         ),
         forbidden_text="has a new process",
     ),
@@ -822,7 +824,7 @@ OUTPUT_CASES = {
             brokers=(HEALTHY_BROKER,) * 3,
             faults=(fault_after_first_stop(FaultKind.SSH_REFUSED, delay_s=3.5, duration_s=2000.0),),
         ),
-        expected_text="It is in the cluster, so it is probably running",
+        expected_text="it is in the cluster, so it is probably running",
         forbidden_text="no sign that the broker came back",
     ),
     "report lists both a failed task and the later crash of its broker": OutputCase(
@@ -854,7 +856,7 @@ OUTPUT_CASES = {
             ),
             signals=(Signal(after_stop=1, delay_s=80.0), Signal(after_stop=1, delay_s=90.0)),
         ),
-        expected_text="A new process is running for broker 1 (n1)",
+        expected_text="a new process is running for broker 1 (n1)",
         forbidden_text="not started yet",
     ),
     "broker that came back late is not reported as down after a second signal": OutputCase(
@@ -945,7 +947,7 @@ OUTPUT_CASES = {
     ),
     "broker that is still starting gets a status command": OutputCase(
         Schedule(brokers=(BrokerBehaviour(registers_after_s=900.0), HEALTHY_BROKER)),
-        expected_text=f"[broker-still-starting]\nssh n1 '{WITH_SBIN} service kafka1 status'",
+        expected_text=f"only if its process exits\nssh n1 '{WITH_SBIN} service kafka1 status'",
     ),
     "broker whose stop took effect after the time limit is not reported as restarted": OutputCase(
         Schedule(

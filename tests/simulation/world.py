@@ -12,6 +12,7 @@ from kafka_rolling_restart import main
 from kafka_rolling_restart.cluster.watch import ClusterWatch
 from kafka_rolling_restart.hosts.base import Readiness
 from kafka_rolling_restart.hosts.host import REBOOT, Host
+from kafka_rolling_restart.incident import Incident, find_new
 from kafka_rolling_restart.metrics.base import NoMetrics, read_all
 from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading
 from kafka_rolling_restart.model.fate import Outcome
@@ -138,6 +139,12 @@ class ReportFile(FakeReportFile):
         super().__init__()
         self._world = world
         self.versions: list[Progress | None] = []  # every version that was written to disk
+        self.incidents: list[Incident] = []  # those that were open at any time before a run's end
+
+    def put(self, item: Progress | Outcome) -> None:
+        if isinstance(item, Progress):
+            self.incidents += find_new(item.incidents, known=self.incidents)
+        super().put(item)
 
     def flush(self, _patience: float = 2.0) -> bool:
         began = self._world.clock.now()
@@ -261,6 +268,7 @@ class World(StrictAttributes):
         self.last_gate_check_at = 0.0  # when the last cluster check before a stop began
         self.final_check_at: float | None = None  # when the last round of the final check began
         self.roll: Any = None  # set when a run begins
+        self.outcome: Outcome | None = None  # set when a run ends
         self.has_begun = False  # the preflight is over
         self._czxid = 10
         self.registry_down_until = 0.0
@@ -785,9 +793,9 @@ class World(StrictAttributes):
 
     # The run
     def run_expecting(self, exit_code: int) -> str:
-        """Run the roll, assert its exit code, and return the last message."""
+        """Run the roll, assert its exit code, and return the last message with its steps."""
         assert self.run().exit_code == exit_code, self.output
-        return self.ending.message.partition("kafka-rolling-restart: ")[2]
+        return self.ending.text.partition("kafka-rolling-restart: ")[2]
 
     def run_quietly(self) -> tuple[int | None, str]:
         """Run as with --quiet. Return the exit code and everything that was printed."""
@@ -810,7 +818,7 @@ class World(StrictAttributes):
         """Run the tool, and return its exit code, or None if it was killed."""
         self.roll = self.make_roll()
         try:
-            outcome = self.restart_plan()
+            outcome = self.outcome = self.restart_plan()
             # Release the lock before the final message, as main() does. A slow release then cannot
             # delay the exit after that message.
             self.lock.release()

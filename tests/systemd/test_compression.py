@@ -171,7 +171,7 @@ def test_unattended_roll_stops_at_the_first_broker_that_rejects_writes(
         stalled, (first,) = roll_all(fleet, "--quiet", *options)
 
         assert (stalled.exit_code, stalled.code) == (ExitCode.ENDED_EARLY, "clients-stalled")
-        assert "2. Fix /tmp" in stalled.last_message
+        assert ". Fix /tmp" in stalled.last_message
         assert rejected_codecs(fleet) == CODECS
 
         repeated, restarted = roll_all(fleet, "--quiet", *options)

@@ -45,7 +45,7 @@ def test_crash_that_is_over_before_a_pause_ends_stops_the_roll(fleet, tmp_path):
     assert [second.invocation, third.invocation] == untouched
     assert "crashed" in json.loads(report.read_text())["brokers"][0]["trouble"]
 
-    journal_command = result.last_message.split("`")[-2]
+    journal_command = result.last_message.partition("check the journal: ")[2].splitlines()[0]
     journal = first.system.run(journal_command.partition(" sudo ")[2])
     assert "code=killed, status=9/KILL" in journal
 

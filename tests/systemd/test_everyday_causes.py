@@ -95,8 +95,8 @@ def test_failed_disk_is_named_and_its_broker_is_restarted_after_the_repair(fleet
     assert re.search("Broker 2 is running, but .*orders-0.*failed disk", failed.last_message)
 
     system.run(f"chmod 755 {second_disk}")
-    option = re.search(r"--broker-ids \d+", failed.last_message)[0]
-    assert roll(fleet, *option.split()).exit_code == 0
+    resumed = run_printed_command(failed.commands[-1], environment(fleet.home))
+    assert resumed.exit_code == 0, resumed.output
     assert "failed disk" not in roll(fleet, "--dry-run").output
 
 

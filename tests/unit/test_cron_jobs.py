@@ -2,7 +2,10 @@
 writes the report that the tool's own code makes for an outcome."""
 
 import os
+import shutil
 import subprocess
+from datetime import timedelta
+from itertools import count
 
 import pytest
 
@@ -11,19 +14,21 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output.report_file import ReportFile
 from kafka_rolling_restart.roll.crashes import FAILED_AGAIN
 from tests.support.readers import manual
-from tests.support.samples.html_reports import ignore, sample_run
+from tests.support.samples.html_reports import BEGAN, ignore, sample_run
+from tests.support.samples.incidents import CRASH, ISOLATED
 
 TOOL = """#!/bin/sh
 case " $* " in *" --dry-run "*) exit "$DRY_RUN_EXIT_CODE" ;; esac
 echo rolled
 while [ $# -gt 1 ]; do
-    [ "$1" = --report ] && printf %s "$REPORT" > "$2"
+    [ "$1" = --report ] && [ -n "$REPORT" ] && printf %s "$REPORT" > "$2"
     shift
 done
 exit "$EXIT_CODE"
 """
 LOGGER = "#!/bin/sh\necho paged\n"
 JOB_IN_HELP = FIRST_SCREEN.partition("For cron")[2].partition(":\n")[2].partition("\n\n")[0]
+needs_jq = pytest.mark.skipif(shutil.which("jq") is None, reason="jq is not installed")
 each_job = pytest.mark.parametrize(
     "job",
     [*manual.cron_jobs(), JOB_IN_HELP],
@@ -41,13 +46,17 @@ def run_job(tmp_path):
         (programs / name).chmod(0o700)
     manual.install_cron_scripts(tmp_path)
 
-    def run(job, exit_code=0, code="done", dry_run_exit_code=0):
-        report = ReportFile("kafka-roll.json", sample_run(), ignore)
-        report.follow(Outcome(exit_code, "the last message", code))
+    days = count()
+
+    def run(job, exit_code=0, code="done", dry_run_exit_code=0, incidents=(), writes="all"):
+        began = BEGAN + timedelta(days=next(days))
+        report = ReportFile("kafka-roll.json", sample_run(began=began), ignore)
+        if writes == "all":
+            report.follow(Outcome(exit_code, "the last message", code, incidents=incidents))
         environment = {
             "HOME": str(tmp_path),
-            "PATH": f"{programs}:{os.defpath}",
-            "REPORT": report.text(),
+            "PATH": f"{programs}:{os.defpath}:{os.path.dirname(shutil.which('jq') or '/bin/jq')}",
+            "REPORT": "" if writes == "nothing" else report.text(),
             "EXIT_CODE": str(exit_code),
             "DRY_RUN_EXIT_CODE": str(dry_run_exit_code),
         }
@@ -92,15 +101,27 @@ def test_job_pages_if_a_broker_may_be_down(run_job):
     assert paging == [1, 5, 137]  # an internal error, a broker that is down, SIGKILL
 
 
-@pytest.mark.parametrize(
-    ("exit_code", "code"), [(4, "clients-stalled"), (3, "clients-stalled"), (4, FAILED_AGAIN)]
-)
-def test_job_pages_for_a_lockout_or_a_crash(exit_code, code, run_job):
-    assert run_job(manual.cron_job("roll-and-page"), exit_code, code) == ["rolled", "paged"]
+@needs_jq
+@pytest.mark.parametrize("exit_code", [3, 4, 143])
+def test_job_pages_for_an_incident_but_not_again_for_its_old_report(exit_code, run_job):
+    job = manual.cron_job("roll-and-page")
+
+    assert run_job(job, exit_code, "other", incidents=(ISOLATED,)) == ["rolled", "paged"]
+    assert run_job(job, 2, writes="nothing") == ["rolled"]
 
 
-def test_job_does_not_page_after_a_success_whatever_the_report_says(run_job):
-    assert run_job(manual.cron_job("roll-and-page"), 0, "clients-stalled") == ["rolled"]
+@needs_jq
+def test_job_pages_if_the_tool_dies_before_it_has_ended_its_report(run_job):
+    job = manual.cron_job("roll-and-page")
+
+    assert run_job(job, 139, writes="the beginning") == ["rolled", "paged"]
+
+
+@each_job
+def test_job_stays_stopped_after_a_crash_even_if_the_window_ended_that_run(job, run_job):
+    run_job(job, 4, "window-over", incidents=(CRASH,))
+
+    assert "rolled" not in run_job(job)
 
 
 @each_job

@@ -49,6 +49,7 @@ LAYERS: list[set[str]] = [
         "parallel",
         "network",
         "errors",
+        "incident",
         "clock",
         "explain",
         "local_system",

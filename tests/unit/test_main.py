@@ -376,7 +376,7 @@ OUTCOME_CASES = {
         code="stopped-another-node",
         broker_state="restarted",
         start_count=1,
-        message="Start it on n1",
+        message="start it on n1",
     ),
     "another cluster's node is also stopped": OutcomeCase(
         behaviour=BrokerBehaviour(stop=CommandBehaviour(stops_nodes=OWN_AND_FOREIGN_NODE)),
@@ -394,7 +394,7 @@ OUTCOME_CASES = {
         code="stopped-another-node",
         broker_state="untouched",
         start_count=1,
-        message="is DOWN. Start it now",
+        message="is DOWN. 1. For another Kafka node: start it on n1 now",
     ),
     "a pre-stop task fails": OutcomeCase(
         setup_steps=(in_pre_stop_task(RAISE_ERROR),),

@@ -43,6 +43,7 @@ apt-get: --allow-change-held-packages --allow-downgrades --download-only --with-
 node_exporter: --collector
 systemctl: --all
 journalctl: --since
+jq: --arg
 ansible-playbook: --limit
 docker and podman: --format --rm --stop-timeout --tail --volumes
 Kafka's own tools: --command-config

@@ -171,7 +171,10 @@ def test_explain_and_help_break_no_word_at_a_hyphen(capsys: pytest.CaptureFixtur
 
 def exits_with_code_5(node: ast.AST) -> bool:
     """Return whether a syntax node constructs a `BrokerDown` error."""
-    return isinstance(node, ast.Call) and getattr(node.func, "id", "") == "BrokerDown"
+    return isinstance(node, ast.Call) and getattr(node.func, "id", "") in (
+        "BrokerDown",
+        "broker_down",
+    )
 
 
 def codes_of_exit_code_5() -> set[str]:

@@ -11,13 +11,14 @@ from kafka_rolling_restart.cluster import gate_checks
 from kafka_rolling_restart.cluster.health.checker import Checker
 from kafka_rolling_restart.cluster.watch import ClusterWatch, RollPosition
 from kafka_rolling_restart.errors import RegistryUnavailable, UsageError
+from kafka_rolling_restart.incident import with_steps
 from kafka_rolling_restart.model.broker import Broker, ranges
 from kafka_rolling_restart.model.cluster_state import Placement
 from kafka_rolling_restart.model.inspection import Inspection
 from kafka_rolling_restart.model.offline_replicas import find_offline_replicas
 from kafka_rolling_restart.model.verdict import Health, Problem, Reason, Verdict
 from kafka_rolling_restart.rules.availability import topic_impact, why_impact_is_unknown
-from kafka_rolling_restart.rules.replication import advise_on_metadata
+from kafka_rolling_restart.rules.replication import describe_without_metadata
 
 OVERVIEW_S = 10.0
 OVERVIEW_IF_UNHEALTHY_S = 1.5  # it decides nothing then, and may be waiting for a dead broker
@@ -62,8 +63,9 @@ def inspect(checker: Checker, verdict: Verdict, ids: Sequence[int], clock: Clock
         reassigning=state.reassigned if state else None,
         lock_holder=answers.get("lock"),
     )
-    if advice := advise_on_metadata(state):
-        inspection = replace(inspection, warnings=(Problem(advice, code="not-serving"),))
+    if incident := describe_without_metadata(state):
+        advice = with_steps(incident.summary, incident.steps)
+        inspection = replace(inspection, warnings=(Problem(advice, code=incident.code),))
     if leadership is not None:
         elsewhere = sum(own.preferred - own.led for own in leadership.values())
         inspection = replace(inspection, not_on_preferred_leader=elsewhere)

@@ -6,7 +6,7 @@ A wrong stop command may stop them together with the broker, or instead of it.
 from collections.abc import Sequence
 from contextlib import suppress
 
-from kafka_rolling_restart.errors import BrokerDown, EndedEarly, SshError
+from kafka_rolling_restart.errors import BrokerDown, EndedEarly, SshError, broker_down
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.progress import Step
@@ -63,21 +63,19 @@ def start_those_stopped_as_well(roll: Roll, restart: BrokerRestart, retry_for_s:
         ) from ended_by
     if without_host := _find_without_host(roll, broker, neighbours):
         lost = ", ".join(f"{roll.brokers[node_id].kind} {node_id}" for node_id in without_host)
-        text = (
+        finding = (
             f"{lost} left the cluster while {broker} was being restarted, and may be DOWN: the "
             "stop command probably stopped it too. This run does not know its host, and cannot "
-            f"start it. Start it on {broker.host}, then correct {stop_option(broker)}: it must "
-            "stop only one node"
+            "start it."
         )
-        raise _record_lost(roll, broker, text) from ended_by
+        raise _record_lost(roll, broker, finding) from ended_by
     if _has_lost_another_process(roll, broker):
-        text = (
+        finding = (
             f"while {broker} was being restarted, another Kafka process on its host exited, "
             "possibly a node of another cluster, which may be DOWN: the stop command probably "
-            f"stopped it too. Start it, then correct {stop_option(broker)}: it must stop only one "
-            "node"
+            "stopped it too."
         )
-        raise _record_lost(roll, broker, text) from ended_by
+        raise _record_lost(roll, broker, finding) from ended_by
     if ended_by is not None:
         raise ended_by
 
@@ -93,18 +91,21 @@ def start_those_stopped_instead(roll: Roll, restart: BrokerRestart, error: Ended
     if stopped:
         _bring_back(roll, restart, stopped, error)
     elif error.code == STOPPED_ANOTHER_NODE and _has_lost_another_process(roll, restart.broker):
-        text = (
+        finding = (
             f"{restart.broker} is still running, but its stop command stopped another Kafka "
-            "process on its host, possibly a node of another cluster, which is DOWN. Start it now, "
-            f"then correct {stop_option(restart.broker)}"
+            "process on its host, possibly a node of another cluster, which is DOWN."
         )
-        raise _record_lost(roll, restart.broker, text) from error
+        raise _record_lost(roll, restart.broker, finding) from error
 
 
-def _record_lost(roll: Roll, broker: Broker, text: str) -> BrokerDown:
+def _record_lost(roll: Roll, broker: Broker, finding: str) -> BrokerDown:
     """Return the error about a node that this run cannot start, and keep it for the last message:
     another error may end the run."""
-    error = BrokerDown(text, code=STOPPED_ANOTHER_NODE)
+    advice = (
+        f"Start it on {broker.host} now, then correct {stop_option(broker)}: it must stop only one "
+        "node"
+    )
+    error = broker_down(finding, advice, code=STOPPED_ANOTHER_NODE)
     roll.wrong_stop.option = stop_option(broker)
     roll.wrong_stop.lost.append(error)
     return error

@@ -5,7 +5,7 @@ from html.parser import HTMLParser
 VOID_ELEMENTS = {"meta", "link", "br"}
 ELEMENTS = {
     *("html", "head", "meta", "title", "link", "style", "body", "header", "main", "footer"),
-    *("section", "div", "p", "h1", "h2", "b", "i", "br", "span", "code", "ul", "li", "time"),
+    *("section", "div", "p", "h1", "h2", "b", "i", "br", "span", "code", "ul", "ol", "li", "time"),
     *("table", "thead", "tbody", "tr", "th", "td", "dl", "dt", "dd"),
     *("svg", "polygon", "polyline"),
 }

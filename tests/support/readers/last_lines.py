@@ -4,6 +4,9 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from kafka_rolling_restart.incident import steps_of
+from kafka_rolling_restart.output.incidents import as_comments
+
 MESSAGE_WITH_CODE = re.compile(r"(?P<message>.*) \[(?P<code>[a-z0-9-]+)\]$")
 
 
@@ -14,7 +17,17 @@ class Ending:
     message: str = ""  # the whole line without its code
     code: str = ""  # empty if the message has no code
     commands: tuple[str, ...] = ()
-    steps: tuple[str, ...] = ()  # the comments below the message
+    steps: tuple[str, ...] = ()  # the comments below the message, each followed by its command
+
+    @property
+    def text(self) -> str:
+        """The message with its steps."""
+        return "\n".join([self.message, *self.steps])
+
+
+def steps_of_error(error) -> list[str]:
+    """Return the steps that would be printed below an error, each followed by its command."""
+    return list(ending_of(["error [code]", *as_comments(steps_of(error.incidents))]).steps)
 
 
 def ending_of(lines: Sequence[str]) -> Ending:
@@ -23,7 +36,8 @@ def ending_of(lines: Sequence[str]) -> Ending:
         match = MESSAGE_WITH_CODE.match(lines[index].rstrip("\n"))
         if match:
             below = [line.rstrip("\n") for line in lines[index + 1 :]]
-            steps = tuple(line for line in below if line.startswith("# "))
-            commands = tuple(line for line in below if line not in steps)
+            comments = "\n".join(line for line in below if line.startswith("# "))
+            steps = tuple(comments.replace("\n#    ", " ").splitlines())
+            commands = tuple(line for line in below if not line.startswith("# "))
             return Ending(match["message"], match["code"], commands, steps)
     return Ending(lines[-1].rstrip("\n") if lines else "")

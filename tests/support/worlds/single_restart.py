@@ -102,7 +102,10 @@ class SingleRestartWorld(World):
         file.open()
         message = self.run_expecting(exit_code)
         report: dict[str, Any] = parse_report(path.read_text())
-        assert (report["status"], report["outcome"]) == (exit_code, message)
+        line, *steps = message.splitlines()
+        assert (report["status"], report["outcome"][: len(line)]) == (exit_code, line)
+        assert bool(steps) is (report["outcome"] != line)
+        assert all(step[2:] in report["outcome"].replace("`", "") for step in steps)
         assert report["ended"] is not None
         assert (report["step"]["name"], report["step"]["brokers"]) == ("ended", [])
         return report

@@ -118,7 +118,7 @@ def test_stall_is_notified_while_the_roll_is_held() -> None:
     Such a stall holds the roll. --notify must send a trouble event now, before the run ends.
     """
     roll = SingleRestartWorld().make_roll()
-    roll.hosts = {1: SimpleNamespace(stop_by_hand="service kafka stop")}
+    roll.hosts = {1: SimpleNamespace(stop_by_hand="stop", start_by_hand="start")}
     events: SimpleQueue[bytes] = SimpleQueue()
 
     def record_event(event: bytes) -> str:
@@ -136,3 +136,4 @@ def test_stall_is_notified_while_the_roll_is_held() -> None:
     assert begin_event["event"] == "begin"
     assert trouble_event["event"] == "trouble"
     assert [warning["code"] for warning in trouble_event["warnings"]] == ["clients-stalled"]
+    assert [incident["brokers"] for incident in trouble_event["incidents"]] == [[1]]

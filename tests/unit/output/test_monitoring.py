@@ -11,9 +11,11 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.model.fate import Outcome
+from kafka_rolling_restart.output.incidents import as_json
 from kafka_rolling_restart.output.metrics_file import MetricsFile
 from tests.support.readers import manual
 from tests.support.samples.html_reports import ignore, sample_run
+from tests.support.samples.incidents import CRASH, ISOLATED
 
 CHAT_HOOK, PAGER_HOOK, SILENCE_HOOK, LAG_CHECK, ALERT_CHECK = (
     "\n".join(block)
@@ -96,43 +98,23 @@ def test_documented_chat_hook_posts_the_event_text(tmp_path: Path) -> None:
 
 
 @needs_jq
-def test_documented_pager_hook_fires_only_for_an_outage(tmp_path: Path) -> None:
-    expected_alert = {"summary": 'broker 1 is "DOWN"', "source": "here", "severity": "critical"}
-    assert posted_by_hook(PAGER_HOOK, BROKER_DOWN_EVENT, tmp_path) == expected_alert
-
-    # Stalled clients are an outage too, whether they end the run or cause a warning during it.
-    stall_warning = {"code": "clients-stalled"}
-    assert (
-        posted_by_hook(PAGER_HOOK, {**BROKER_DOWN_EVENT, "status": 4, **stall_warning}, tmp_path)
-        == expected_alert
-    )
-    assert (
-        posted_by_hook(
-            PAGER_HOOK, {**BROKER_DOWN_EVENT, "status": None, "warnings": [stall_warning]}, tmp_path
-        )
-        == expected_alert
-    )
-
-    # Without a stall, nobody is paged for a success (0), an early end (4) or an active run (None).
-    for exit_code in (0, 4, None):
-        assert (
-            posted_by_hook(PAGER_HOOK, {**BROKER_DOWN_EVENT, "status": exit_code}, tmp_path) is None
-        )
-
-
-@needs_jq
 @pytest.mark.parametrize(
-    "fields",
+    ("status", "incidents", "summary"),
     [
-        {"status": 4, "code": "broker-failed-again"},
-        {"status": 4, "code": "window-over", "warnings": [{"code": "broker-failed-again"}]},
+        (None, [ISOLATED, CRASH], ISOLATED.summary),
+        (4, [CRASH], CRASH.summary),
+        (1, [], "internal error, check every broker"),
+        *((status, [], None) for status in (None, 0, 3, 4)),
     ],
-    ids=["the crash stops the run", "the window closes first"],
 )
-def test_documented_pager_hook_fires_for_a_crash(fields, tmp_path):
-    alert = posted_by_hook(PAGER_HOOK, {**BROKER_DOWN_EVENT, **fields}, tmp_path)
+def test_documented_pager_hook_fires_only_for_an_incident_or_a_bug(
+    status, incidents, summary, tmp_path
+):
+    event = {"cluster": "main", "host": "here", "status": status, "incidents": as_json(incidents)}
 
-    assert alert == {"summary": BROKER_DOWN_EVENT["text"], "source": "here", "severity": "critical"}
+    alert = posted_by_hook(PAGER_HOOK, event, tmp_path)
+
+    assert (alert and alert["summary"]) == (summary and f"main: {summary}")
 
 
 @needs_jq
@@ -141,6 +123,7 @@ def test_documented_silence_hook_acts_only_on_the_begin_event(tmp_path: Path) ->
         "event": "begin",
         "at": "2026-12-01T03:00:00+00:00",
         "user": "ann",
+        "cluster": "main",
         "text": "it begins",
     }
     silence = posted_by_hook(SILENCE_HOOK, begin_event, tmp_path)
@@ -148,7 +131,10 @@ def test_documented_silence_hook_acts_only_on_the_begin_event(tmp_path: Path) ->
     assert isinstance(silence, dict)
     assert silence["createdBy"] == "ann"
     assert silence["endsAt"] > silence["startsAt"]
-    assert silence["matchers"][0]["isRegex"]
+    assert silence["matchers"] == [
+        {"name": "alertname", "value": "KafkaUnderReplicatedPartitions", "isRegex": False},
+        {"name": "cluster", "value": "main", "isRegex": False},
+    ]
     assert posted_by_hook(SILENCE_HOOK, {**begin_event, "event": "end"}, tmp_path) is None
 
 

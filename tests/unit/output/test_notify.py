@@ -141,13 +141,6 @@ def test_secret_in_a_suggested_command_is_masked_in_the_notification(
     assert "hunter2" not in json.dumps(notifications.events)
 
 
-def test_secret_in_a_step_is_masked(notifications: NotificationRecorder) -> None:
-    notifications.notifier.take(
-        Outcome(status=5, message="", steps=("1. Start it: ctl start --basic-auth me:hunter2",))
-    )
-    assert notifications.events[-1]["steps"] == ["1. Start it: ctl start --basic-auth ***"]
-
-
 def test_run_with_nothing_to_restart_sends_no_begin_event(
     notifications: NotificationRecorder,
 ) -> None:

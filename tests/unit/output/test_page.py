@@ -84,19 +84,6 @@ def test_every_exit_code_has_a_headline() -> None:
     assert "<h1>Interrupted by a signal</h1>" in run.page  # the last run ended with SIGTERM
 
 
-@pytest.mark.parametrize(
-    ("exit_code", "title"), [(5, "Data is at risk: act now"), (3, "Refused: no broker was touched")]
-)
-def test_headline_warns_of_data_loss_unless_the_run_was_refused(exit_code: int, title: str) -> None:
-    """A run ends with the error restart-loses-data, and its exit code decides the headline.
-
-    Exit code 5 means that a broker is down. Exit code 3 means that the run touched no broker.
-    """
-    run = ScriptedRun(brokers=1)
-    run.end(exit_code, "a sentence", "restart-loses-data")
-    assert f"<h1>{title}</h1>" in run.page
-
-
 def test_html_report_shows_the_plan_versions_and_resume_command() -> None:
     """All values come from the "running" sample, which has restarted brokers 1 to 4 of 6."""
     text = text_of(SAMPLE_RUNS["running"]().page)

@@ -226,7 +226,7 @@ def test_the_schema_names_every_field_and_lets_later_versions_add_others() -> No
     json.loads(schema, object_hook=collect)
 
     objects = [node for node in nodes if node.get("type") == "object"]
-    assert len(objects) == 8  # guards against a search that misses some of the schema's objects
+    assert len(objects) == 10  # guards against a search that misses some of the schema's objects
     for object_schema in objects:
         assert "additionalProperties" not in object_schema
         # Every field is required, unless its description says that a later release added it.

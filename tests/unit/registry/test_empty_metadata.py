@@ -10,7 +10,7 @@ import pytest
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.registry.kafka.client import Reassignment
 from kafka_rolling_restart.rules.health import judge_cluster
-from kafka_rolling_restart.rules.replication import advise_on_metadata
+from kafka_rolling_restart.rules.replication import describe_without_metadata
 from tests.support.fakes.kafka import FakePartition
 from tests.support.fakes.zookeeper import ZooKeeperHarness, register_brokers
 
@@ -209,7 +209,7 @@ def test_writes_are_said_to_fail_only_on_a_broker_with_partitions(
     harness.kafka.set_state(topics={"t": (FakePartition(replicas, isr=replicas, leader=1),)})
     start_again(harness, 3, **BEFORE_FIRST_UPDATE)
 
-    advice = advise_on_metadata(harness.state())
+    advice = str(describe_without_metadata(harness.state()))
 
     assert "delete /controller" in advice
     assert ("WRITES FAIL" in advice) is do_writes_fail
@@ -217,10 +217,10 @@ def test_writes_are_said_to_fail_only_on_a_broker_with_partitions(
 
 def test_command_for_a_secured_zookeeper_says_what_it_needs(harness):
     start_again(harness, 3, **BEFORE_FIRST_UPDATE)
-    assert "JAAS" not in advise_on_metadata(harness.state())
+    assert "JAAS" not in str(describe_without_metadata(harness.state()))
 
     harness.ensemble.access = SimpleNamespace(tls=True, login=True)
-    advice = advise_on_metadata(harness.state())
+    advice = str(describe_without_metadata(harness.state()))
 
     assert "zookeeper-shell.sh 127.0.0.1:1 -zk-tls-config-file FILE delete /controller" in advice
     assert "JAAS" in advice

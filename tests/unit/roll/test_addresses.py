@@ -38,6 +38,7 @@ def test_roll_stops_at_the_first_broker_that_has_moved(after):
 
     assert f"MOVED from n1:9001 to own-name:9001, because it no longer reads {OLD_LINE}" in message
     assert (world.ending.code, world.stopped_ids) == ("configuration-broken", [1])
+    assert [incident.broker_ids for incident in world.outcome.incidents] == [(1,)]
     assert world.elections == []  # it must not lead at the wrong address
     assert world.ending.commands == ("resume 1,2,3",)
 

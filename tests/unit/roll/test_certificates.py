@@ -75,6 +75,8 @@ def test_certificates_installed_by_tasks_are_checked_after_the_first_batch(
     exit_code = world.run().exit_code
 
     stopped_ids = set(world.stopped_ids)
+    paged_ids = {node for incident in world.outcome.incidents for node in incident.broker_ids}
+    assert paged_ids == (set() if is_valid else stopped_ids)
     progress = world.roll.progress
     ids_with_problem = {record.broker.id for record in progress.records if record.problem}
     if is_valid:

@@ -70,8 +70,8 @@ def test_no_stop_follows_a_crash(cluster):
 
     assert_stopped_by_crash(world, [1, 2, 3])
     assert "broker 1 (n1) crashed" in world.ending.message
-    assert "journalctl -u kafka1 -t systemd" in world.ending.message
-    assert "a resumed run continues even if the cause remains" in world.ending.message
+    assert "journalctl -u kafka1 -t systemd" in world.ending.steps[0]
+    assert "a resumed run continues even if the cause remains" in world.ending.steps[-2]
     assert world.ending.commands == ("resume 4",)
 
 
@@ -127,7 +127,7 @@ def test_resume_command_finishes_after_crashes_in_a_batch():
 
     assert world.run_cli("--max-unavailable", "2", "--check-count", "5").exit_code == 4
     assert world.stopped_batches() == [[1, 3]]
-    assert "This also affects broker 3 (n3)" in world.ending.message
+    assert "Broker 3 (n3) crashed" in world.ending.message
     assert world.run_resume_command().exit_code == 0
     assert world.stopped_batches() == [[2, 4]]
 

@@ -161,10 +161,11 @@ def test_late_broker_does_not_hide_that_a_foreign_kafka_was_stopped(
 
     assert world.run().exit_code == ExitStatus.BROKER_DOWN
 
-    last_error = world.console.errors[-1]
+    last_error = world.ending.message
     culprit = f"broker {culprit_id} (n{culprit_id})"
-    assert f"while {culprit} was being restarted, another Kafka process" in last_error
-    assert f"(n{late_id}) has since come back [stopped-another-node]" in last_error
+    assert f"While {culprit} was being restarted, another Kafka process" in last_error
+    assert last_error.endswith(f"(n{late_id}) has since come back")
+    assert world.ending.code == "stopped-another-node"
     assert f"(n{culprit_id}) may be DOWN" not in last_error
 
 

@@ -63,7 +63,10 @@ def test_last_message_names_a_disk_that_the_restart_did_not_bring_back():
     assert world.run_cli(*SHORT_RUN).exit_code == ExitStatus.ENDED_EARLY
     assert world.stopped_ids == [2]
     assert FINDING in world.ending.message
-    assert "--broker-ids 2, without --started-before" in world.ending.message
+    assert "restarts broker 2 (n2) again" in world.ending.message
+    assert "--started-before" not in world.ending.message
+    assert "--broker-ids 2," in world.ending.commands[0]
+    assert world.roll.pace.faulty_at is not None  # or --started-before would skip that broker
 
 
 def test_accepted_offline_replicas_are_not_blamed_for_another_fault():

@@ -11,7 +11,7 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal import plan
 from kafka_rolling_restart.roll.clients import begin_trial, report_plan
 from kafka_rolling_restart.roll.preflight import check_leader_election
-from kafka_rolling_restart.roll.stall_messages import advice
+from kafka_rolling_restart.roll.stall_messages import describe_lockout
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import Schedule
 from tests.support.effort import effort
@@ -22,7 +22,7 @@ from tests.support.worlds.single_restart import raising
 NOEXEC = "compression noexec /srv/tmp"
 SHORT_CHECKS = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
 REASON = "clients are watched because broker 1 may reject compressed writes (--no-watch-clients"
-FIRST_CAUSE = "2. Fix /srv/tmp"
+FIRST_CAUSE = "Fix /srv/tmp"
 
 
 def set_finding(machine, finding):
@@ -47,7 +47,7 @@ def test_roll_stops_at_the_first_broker_and_so_does_the_next_run():
 
     assert world.run_cli(*SHORT_CHECKS).exit_code == ExitStatus.ENDED_EARLY
     assert (world.ending.code, world.stopped_ids) == ("clients-stalled", [1])
-    assert FIRST_CAUSE in world.ending.message
+    assert FIRST_CAUSE in world.ending.text
     assert "--watch-clients" in world.ending.commands[-1]
 
     set_finding(world.machines[0], "")  # a process that has loaded no library is not probed
@@ -55,7 +55,7 @@ def test_roll_stops_at_the_first_broker_and_so_does_the_next_run():
 
     assert world.run_cli(*SHORT_CHECKS).exit_code == ExitStatus.ENDED_EARLY
     assert (world.ending.code, set(world.stopped_ids)) == ("clients-stalled", {1})
-    assert FIRST_CAUSE in world.ending.message
+    assert FIRST_CAUSE in world.ending.text
 
 
 @pytest.mark.parametrize("has_clients", effort([False], full=[False, True]))
@@ -159,7 +159,7 @@ def test_advice_names_the_directory_only_for_the_broker_that_had_the_finding():
     for broker_id, is_named in ((1, True), (2, False)):
         stall = Stall(broker_id, since=0.0, topics=("orders",), groups=(), holds=True)
         roll.clients.restore_hold(stall)
-        assert (FIRST_CAUSE in advice(roll, [stall], state=None)) is is_named
+        assert (FIRST_CAUSE in str(describe_lockout(roll, [stall], state=None))) is is_named
 
 
 def test_resume_command_keeps_the_watch_after_a_trial_was_chosen_at_the_prompt():

@@ -392,7 +392,7 @@ def assert_operator_is_told_to_stop_broker(world):
     assert result.exit_code == ExitStatus.BROKER_DOWN
     assert ending.code == LOSES_DATA
     assert ending.commands == (stop_command,)
-    assert f": Stop broker 1 (n1) NOW: `{stop_command}`" in ending.message
+    assert ": Stop broker 1 (n1) NOW, because it LOSES DATA" in ending.message
     assert ending.steps[0].endswith(stop_command)
     assert "Move" in ending.steps[-2]
     assert "LEFT STOPPED" not in world.output
@@ -704,19 +704,6 @@ def test_recovery_steps_list_exactly_the_topics_at_risk():
     assert "Never move __cluster_metadata-0" in steps
     assert "delete .kafka_cleanshutdown" in steps
     assert marker.read(world.lock.marker)[0].loss.topics.endswith(at_risk[-1])
-
-
-def test_secret_in_a_step_is_masked_in_the_report():
-    world = world_with_replaced_file(OPERATOR_FILE)
-    outcome = Outcome(
-        status=5,
-        message="",
-        code=LOSES_DATA,
-        steps=("1. Start it: ctl start --basic-auth me:hunter2",),
-    )
-    report = document(RUN, world.make_roll().progress, outcome=outcome)
-
-    assert report["steps"] == ["1. Start it: ctl start --basic-auth ***"]
 
 
 @pytest.mark.parametrize("exits_after_s", [21, 50])

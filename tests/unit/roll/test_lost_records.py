@@ -12,6 +12,7 @@ from kafka_rolling_restart.roll.loss_messages import recovery_steps
 from kafka_rolling_restart.roll.lost_records import read_offsets_before_stop
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, Schedule, TaskBehaviour
+from tests.support.readers.last_lines import steps_of_error
 from tests.support.samples.properties_files import OPERATOR_FILE
 from tests.support.worlds.file_world import (
     LOSES_DATA,
@@ -95,14 +96,14 @@ def test_steps_keep_the_surviving_directory_if_another_has_left_log_dirs():
     # A later run has only the marker, which does not say why the broker was empty.
     (record,) = marker.read(world.lock.marker)
     later_steps = recovery_steps([], {record.node: record.loss}, str, election="")
-    _, condition_step, set_aside_step, copies_step, *_ = later_steps
+    _, condition_step, set_aside_step, copies_step, *_ = (step.text for step in later_steps)
     assert "restore the previous log.dirs, and SKIP the next step" in condition_step
     assert "Set aside /a" in set_aside_step
     assert "two copies" in copies_step
 
     # Identical steps are printed once, but each broker of a batch needs these.
     losses = dict.fromkeys([record.node, replace(record.node, id=2, host="n2")], record.loss)
-    batch_steps = "\n".join(recovery_steps([], losses, str, election=""))
+    batch_steps = str(recovery_steps([], losses, str, election=""))
     assert (batch_steps.count("SKIP"), batch_steps.count("two copies")) == (2, 2)
 
 
@@ -371,7 +372,7 @@ def test_later_runs_are_refused_until_the_broker_is_back():
     # The second run is refused, and repeats the recovery steps.
     with pytest.raises(Refused, match="come back without its data") as refusal:
         world.run_cli(*SHORT_RUN)
-    steps = "\n".join(refusal.value.steps)
+    steps = "\n".join(steps_of_error(refusal.value))
     assert "contains topic-0" in steps
     assert "kafka-leader-election.sh" in steps
     # No line of the properties file was lost, so the advice must not mention one.

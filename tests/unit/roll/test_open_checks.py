@@ -137,7 +137,7 @@ def test_run_that_ends_before_the_comparison_says_that_the_data_is_unverified(sc
 
     assert world.run().exit_code == exit_code
     assert "The data of broker 1 (n1) is UNVERIFIED" in world.ending.message
-    assert "BEFORE you elect a leader or resume" in world.ending.message
+    assert "BEFORE you elect a leader or resume" in world.ending.steps[0]
     assert world.stopped_ids == [1]
     assert world.elections == []
 

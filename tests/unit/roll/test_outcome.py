@@ -161,6 +161,7 @@ def test_outcome_has_the_expected_exit_code_and_commands(
     assert outcome.code == expected_code
     assert " ".join(outcome.commands) == expected_commands
     assert list(outcome.may_be_down) == state.may_be_down
+    assert bool(outcome.incidents) is bool(outcome.status == 5 or "start" in expected_commands)
 
 
 @pytest.mark.parametrize(
@@ -198,9 +199,9 @@ def test_broker_stopped_by_the_command_of_another_broker_is_treated_as_stopped()
     ],
 )
 def test_final_message_lists_every_possibly_down_broker_and_no_command(state) -> None:
-    message = outcome_of(SIGTERM, state).message
+    message = outcome_of(SIGTERM, state).line
 
-    assert all(str(broker) in message for broker in NODES)
+    assert all(str(broker) in message.lower() for broker in NODES)
     assert "start n1" not in message
     # The fake resume command is "again", which also occurs in "left the cluster again".
     assert "again" not in message.replace("cluster again", "")
@@ -243,17 +244,17 @@ def test_final_message_lists_every_possibly_down_broker_and_no_command(state) ->
         (
             BrokerDown("broker 2 (n2) is DOWN. broker 1 (n1) has since come back"),
             final_state(gone_again=[1], stopped=[2]),
-            "broker 1 (n1) left the cluster again",
+            "Broker 1 (n1) left the cluster again",
         ),
         (
             BrokerDown("broker 2 (n2) is DOWN", node_ids=[2]),
             final_state(stopped=[1, 2]),
-            ". broker 1 (n1) may be DOWN",
+            ". Broker 1 (n1) may be DOWN",
         ),
         (
             EndedEarly("broker 2 (n2) lags", node_ids=[2]),
             final_state(stopped=[2]),
-            ". broker 2 (n2) may be DOWN",
+            "broker 2 (n2) may be DOWN",
         ),
         (None, final_state(restarted=[1], skipped=[2]), "1 of them outside this run"),
         (
@@ -264,4 +265,4 @@ def test_final_message_lists_every_possibly_down_broker_and_no_command(state) ->
     ],
 )
 def test_final_message_lists_the_remaining_brokers(ended_by, state, expected_text) -> None:
-    assert expected_text in outcome_of(ended_by, state).message
+    assert expected_text in outcome_of(ended_by, state).line

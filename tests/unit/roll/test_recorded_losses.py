@@ -11,6 +11,7 @@ from kafka_rolling_restart.roll import marker
 from kafka_rolling_restart.task import Tasks
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import Schedule
+from tests.support.readers.last_lines import steps_of_error
 from tests.support.samples.properties_files import KAFKA_SAMPLE_FILE, OPERATOR_FILE
 from tests.support.worlds.file_world import FILE_WITHOUT_RETENTION, LOSES_DATA, UPGRADE
 from tests.support.worlds.schedules import HEALTHY_BROKER
@@ -73,7 +74,7 @@ def test_retry_is_refused_after_something_has_started_the_broker(new_file):
         error = world.run_expecting_refusal(*arguments)
         assert "is LOSING DATA" in str(error)
         assert "--no-configuration-check" in str(error)
-        stop_step, restore_step, _copy_step, move_step, start_step = error.steps
+        stop_step, restore_step, _copy_step, move_step, start_step = steps_of_error(error)
         assert stop_step.endswith("NOW: service kafka stop")
         assert start_step.endswith("service kafka start")
         assert "log.retention.hours=720" in restore_step
@@ -122,7 +123,7 @@ def test_nothing_else_advises_a_start_while_the_broker_is_down():
         error = world.run_expecting_refusal(*arguments)
         assert "is not in the cluster" in str(error)
         # The two steps that rescue data only apply if the broker has run without the line.
-        assert "skip the next two" in error.steps[2]
+        assert "skip the next two" in steps_of_error(error)[2]
         assert world.output == ""
 
 
@@ -244,7 +245,7 @@ def test_command_of_two_lines_still_works_as_printed_in_a_step():
     error = WorldWithRecordedLoss().run_expecting_refusal(
         *SHORT_RUN, "--start-command=echo first\necho second"
     )
-    command = error.steps[-1].partition("(n1): ")[2]
+    command = steps_of_error(error)[-1].partition("(n1): ")[2]
 
     assert "\n" not in command
     assert subprocess.check_output(["sh", "-c", command], text=True) == "first\nsecond\n"
@@ -264,7 +265,7 @@ def test_marker_of_version_1_4_refuses_until_the_line_is_back():
     )
     world.start_broker_1_with(FILE_WITHOUT_RETENTION)
 
-    assert "in topic orders." in "".join(world.run_expecting_refusal(*SHORT_RUN).steps)
+    assert "in topic orders." in "".join(steps_of_error(world.run_expecting_refusal(*SHORT_RUN)))
 
     world.start_broker_1_with(OPERATOR_FILE)
     assert world.run_cli(*SHORT_RUN, "--broker-ids=2").exit_code == 0
@@ -275,7 +276,7 @@ def test_topics_that_do_not_fit_into_the_marker_are_described():
     world = WorldWithRecordedLoss(topics=topics)
     world.start_broker_1_with(FILE_WITHOUT_RETENTION)
 
-    steps = "".join(world.run_expecting_refusal(*SHORT_RUN).steps)
+    steps = "".join(steps_of_error(world.run_expecting_refusal(*SHORT_RUN)))
 
     assert "in every topic without its own retention.ms, except " in steps
 

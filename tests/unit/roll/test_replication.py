@@ -6,6 +6,7 @@ import pytest
 
 from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.changes import RunningSettings
+from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.roll.preflight import check_dry_run
 from tests.simulation.background_load import RECORDS_PER_S, BackgroundPartition, CutOffPartition
 from tests.simulation.cli_world import CliWorld
@@ -17,7 +18,7 @@ from tests.support.worlds.file_world import UPGRADE, FileWorld, was_restarted
 from tests.support.worlds.single_restart import raising
 
 ACCEPT = "--accept-out-of-sync"
-DELETE_CONTROLLER = "`zookeeper-shell.sh zk:2181 delete /controller`"
+DELETE_CONTROLLER = "zookeeper-shell.sh zk:2181 delete /controller"
 DO_NOT_STOP = "DO NOT STOP broker 3"
 NO_ISR = "Broker 1 is running, but is in no ISR"
 PIN = "inter.broker.protocol.version"
@@ -35,7 +36,9 @@ def dry_run_refusal(world, *arguments):
     world.arguments = ("--dry-run", *arguments)
     with pytest.raises(Refused) as refusal:
         check_dry_run(world.make_roll(), lock_holder="")
-    return str(refusal.value)
+    error = refusal.value
+    assert error.incidents == ()  # a single check confirms nothing
+    return Outcome(error.status, str(error), suspicions=error.suspicions).text
 
 
 # A broker without metadata
@@ -55,8 +58,8 @@ def test_broker_without_metadata_holds_this_run_and_a_later_one():
     assert world.run_quietly()[0] == ExitStatus.ENDED_EARLY
     (warning,) = (line for line in world.console.errors if "WARNING" in line)
     assert "for 3" in warning  # seconds, and not only at the time limit
-    for message in (warning, world.ending.message, world.run_expecting(ExitStatus.REFUSED)):
-        assert "broker 1 has no metadata: the controller (broker 2)" in message
+    for message in (warning, world.ending.text, world.run_expecting(ExitStatus.REFUSED)):
+        assert "broker 1 has no metadata: the controller (broker 2)" in message.lower()
         assert message.count(DELETE_CONTROLLER) == 1
     assert world.stopped_ids == [1]
 
@@ -80,7 +83,7 @@ def test_interrupted_run_also_says_how_to_restore_the_metadata():
     world.run()
 
     assert world.ending.code == "interrupted"
-    assert DELETE_CONTROLLER in world.ending.message
+    assert DELETE_CONTROLLER in world.ending.text
 
 
 def test_delay_before_the_first_metadata_is_silent():
@@ -351,4 +354,4 @@ def test_lock_without_a_coordinator_names_the_isolated_broker(step, is_isolated)
     with pytest.raises(RegistryUnavailable) as failure:
         world.run_cli()
 
-    assert failure.value.advice.startswith(DO_NOT_STOP if is_isolated else "Check the topic")
+    assert [item.broker_ids for item in failure.value.incidents] == ([(3,)] if is_isolated else [])

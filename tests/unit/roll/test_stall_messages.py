@@ -7,7 +7,7 @@ import pytest
 from kafka_rolling_restart.errors import ExitStatus
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.model.traffic import Stall
-from kafka_rolling_restart.roll.stall_messages import CHECK_ISR, advice, isolated_by
+from kafka_rolling_restart.roll.stall_messages import CHECK_ISR, describe_lockout, isolated_by
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import Schedule, Signal
 from tests.support.worlds.schedules import HEALTHY_BROKER
@@ -51,9 +51,9 @@ class LockoutWorld(CliWorld):
 
 def advice_in(message):
     if "DO NOT STOP broker 1" in message:
-        assert "Stop it" not in message
+        assert "Stop broker 1" not in message
         return DO_NOT_STOP
-    assert "1. Stop it (`" in message
+    assert "Stop broker 1. The outage lasts" in message
     return STOP_UNLESS_ISOLATED if CHECK_ISR in message else STOP
 
 
@@ -67,10 +67,10 @@ def test_only_in_sync_replica_is_not_to_be_stopped_in_this_run_or_a_later_one(
 
     assert world.warnings()[0] == STOP_UNLESS_ISOLATED  # the ISR could not have shrunk yet
     assert (world.warnings()[-1] == DO_NOT_STOP) is rejects_followers
-    assert advice_in(world.ending.message) == steps
+    assert advice_in(world.ending.text) == steps
 
     assert world.run_cli(*SHORT_RUN, "--broker-ids=2").exit_code == ExitStatus.REFUSED
-    assert advice_in(world.ending.message) == steps
+    assert advice_in(world.ending.text) == steps
     assert world.stopped_ids == [1]
 
 
@@ -81,7 +81,7 @@ def test_later_run_sees_an_isr_that_shrinks_after_its_own_election():
 
     world.run_cli(*SHORT_RUN, "--broker-ids=2", "--elect-preferred-leaders")
 
-    assert (world.ending.code, advice_in(world.ending.message)) == ("clients-stalled", DO_NOT_STOP)
+    assert (world.ending.code, advice_in(world.ending.text)) == ("clients-stalled", DO_NOT_STOP)
 
 
 @pytest.mark.parametrize(
@@ -95,13 +95,30 @@ def test_interrupted_run_states_the_condition_until_the_isr_can_have_shrunk(
 
     world.run_cli(*SHORT_RUN, "--watch-clients")
 
-    assert (world.ending.code, advice_in(world.ending.message)) == ("interrupted", steps)
+    assert (world.ending.code, advice_in(world.ending.text)) == ("interrupted", steps)
+
+
+def test_later_run_names_a_stalled_broker_and_another_one_that_is_isolated():
+    world = LockoutWorld(rejects_followers=False)
+    world.run_cli(*SHORT_RUN, "--watch-clients")
+    read_state = world.registry.state
+    alone = replace(ISOLATED, replicas=(2, 3, 4), isr=(2,), leader=2)
+    world.registry.state = lambda *arguments: replace(
+        read_state(*arguments), under_replicated=(alone,), without_followers=frozenset([2])
+    )
+
+    world.run_cli(*SHORT_RUN, "--broker-ids=3")
+
+    assert ": DO NOT STOP broker 2 yet" in world.ending.message
+    assert "MAY STILL BE LOCKED OUT of broker 1" in world.ending.message
+    assert "Stop broker 1. The outage lasts" in world.ending.text
+    assert [incident.broker_ids for incident in world.outcome.incidents] == [(2,)]
 
 
 def test_unknown_isr_states_the_condition():
     roll = LockoutWorld(rejects_followers=False).make_roll()
 
-    text = advice(roll, [STALL], ClusterState(0, 0, unknown="timed out"))
+    text = str(describe_lockout(roll, [STALL], ClusterState(0, 0, unknown="timed out")))
 
     assert advice_in(text) == STOP_UNLESS_ISOLATED
 
