@@ -579,6 +579,7 @@ GOOD_SCHEDULES = st.builds(
             st.builds(BrokerBehaviour, catch_up_s=TIMINGS["catch_up_s"]), min_size=3, max_size=4
         ).map(tuple),
         unhealthy_time_limit_s=st.just(600.0),
+        check_count=st.just(6),
         replication_factor=one_of(0, 3),
     ),
     BACKGROUND_LOADS.map(lambda load: replace(load, slow_leader_every_s=120.0)),

@@ -244,7 +244,7 @@ def test_pin_is_named_only_if_the_others_may_not_know_the_protocol(
 def isolating_world(seconds=FOREVER, partition_class=CutOffPartition, **schedule):
     """Return a cluster in which broker 3, which leads nothing else, is alone in an ISR from 20 s
     after its restart."""
-    world = CliWorld(Schedule(brokers=(HEALTHY,) * 3, **schedule))
+    world = CliWorld(Schedule(**{"brokers": (HEALTHY,) * 3, **schedule}))
     world.is_quiet = True
     server = world.servers[2]
 
@@ -315,8 +315,9 @@ def test_throttle_is_named_even_if_a_broker_looks_isolated():
 
 
 def test_leader_is_not_blamed_for_a_follower_that_is_down():
-    world = isolating_world(faults=(Fault(FaultKind.CRASHES, 0, after_stop=1, delay_s=25),))
-    with_partition(world, BackgroundPartition("other", (2, 1)))
+    crash = Fault(FaultKind.CRASHES, node_index=0, after_stop=1, delay_s=25)
+    world = isolating_world(brokers=(HEALTHY,) * 4, replication_factor=1, faults=(crash,))
+    with_partition(world, BackgroundPartition("other", (4, 2)))  # so broker 2 is not stuck
 
     assert world.run_cli("--broker-ids=3").exit_code == ExitStatus.ENDED_EARLY
     assert DO_NOT_STOP not in world.output
