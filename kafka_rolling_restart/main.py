@@ -49,32 +49,26 @@ from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal import keyboard
 from kafka_rolling_restart.output.writer import STDOUT, Sink, Writer
 from kafka_rolling_restart.registry.base import Registry, RunLock
-from kafka_rolling_restart.roll import (
-    clients,
-    crashes,
-    left_down,
-    lockouts,
-    marker,
-    plan,
-    replication,
-)
+from kafka_rolling_restart.roll import marker, plan
 from kafka_rolling_restart.roll.batch.batch import restart_batch
 from kafka_rolling_restart.roll.batch.tasks import run_post_start_tasks
-from kafka_rolling_restart.roll.certificates import require_valid_certificates
-from kafka_rolling_restart.roll.ending import report_how_to_finalise, run_and_conclude
+from kafka_rolling_restart.roll.ending.ending import report_how_to_finalise, run_and_conclude
 from kafka_rolling_restart.roll.lease import Lease
-from kafka_rolling_restart.roll.loss_messages import election_command
-from kafka_rolling_restart.roll.pauses import pause_or_ask
-from kafka_rolling_restart.roll.preflight import (
+from kafka_rolling_restart.roll.losses.loss_messages import election_command
+from kafka_rolling_restart.roll.losses.recorded_losses import RecordedLosses
+from kafka_rolling_restart.roll.preflight.preflight import (
     check_dry_run,
     check_leader_election,
     preflight,
     refuse_earlier_commands,
 )
-from kafka_rolling_restart.roll.quorum_settings import require_safe_quorum_after_tasks
-from kafka_rolling_restart.roll.recorded_losses import RecordedLosses
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.wait import (
+from kafka_rolling_restart.roll.trouble import clients, crashes, left_down, replication
+from kafka_rolling_restart.roll.verify.certificates import require_valid_certificates
+from kafka_rolling_restart.roll.verify.quorum_settings import require_safe_quorum_after_tasks
+from kafka_rolling_restart.roll.waiting import lockouts
+from kafka_rolling_restart.roll.waiting.pauses import pause_or_ask
+from kafka_rolling_restart.roll.waiting.wait import (
     renew_health,
     require_complete,
     wait_after_restart,

@@ -27,7 +27,7 @@ from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output import health
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.writer import STDERR, STDOUT
-from kafka_rolling_restart.roll.findings import suggest_listener
+from kafka_rolling_restart.roll.preflight.findings import suggest_listener
 from kafka_rolling_restart.settings.metrics_sources import NONE
 
 # Short, because a broker whose host has just died is still a member, but never responds.

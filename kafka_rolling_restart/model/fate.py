@@ -16,7 +16,7 @@ from kafka_rolling_restart.model.broker import Broker
 
 
 class Fate(Enum):
-    """What became of a broker of the plan. ``ADVICE`` in ``roll/outcome.py`` has what to do."""
+    """What became of a broker of the plan. ``roll/ending/outcome.py`` has the advice for each."""
 
     PENDING = auto()  # not stopped
     SKIPPED = auto()  # restarted outside this run

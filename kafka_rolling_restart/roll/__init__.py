@@ -1,1 +1,1 @@
-"""The steps of a rolling restart."""
+"""The state of a rolling restart; each directory here holds one of its steps."""

@@ -23,7 +23,7 @@ from dataclasses import dataclass, replace
 from statistics import mean
 from typing import NamedTuple
 
-from kafka_rolling_restart.roll.clients import STALLED
+from kafka_rolling_restart.roll.trouble.clients import STALLED
 from tests.bench.harness import is_within, size
 from tests.simulation.busy import CONDITIONS, WORLDS, Condition, roll
 from tests.simulation.min_isr import under_min_isr_s

@@ -20,7 +20,7 @@ from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 from kafka_rolling_restart.model.severity import Repairs, severity_of
 from kafka_rolling_restart.output.report import Report
-from kafka_rolling_restart.roll.preflight import preflight
+from kafka_rolling_restart.roll.preflight.preflight import preflight
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.settings.run import HealthRule, RunSettings
 from kafka_rolling_restart.signals import Signals

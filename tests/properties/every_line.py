@@ -17,7 +17,7 @@ from typing import Any
 
 import kafka_rolling_restart
 from kafka_rolling_restart.errors import Interrupted
-from kafka_rolling_restart.roll.ending import INTERRUPTED_FINAL_CHECK_S
+from kafka_rolling_restart.roll.ending.ending import INTERRUPTED_FINAL_CHECK_S
 from tests.simulation.records import RunResult
 from tests.simulation.schedule import Schedule
 from tests.simulation.world import World
@@ -28,16 +28,16 @@ MAIN_LOOP_FILES = frozenset(
     for name in (
         "main.py",
         "roll/roll.py",
-        "roll/wait.py",
+        "roll/waiting/wait.py",
         "roll/batch/batch.py",
         "roll/gate/clearance.py",
         "roll/gate/lock.py",
         "roll/gate/run_checks.py",
         "roll/batch/one_broker.py",
         "roll/batch/tasks.py",
-        "roll/ending.py",
+        "roll/ending/ending.py",
         "signals.py",
-        "roll/outcome.py",
+        "roll/ending/outcome.py",
     )
 )
 MAX_ATTEMPTS = 5

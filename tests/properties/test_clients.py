@@ -12,7 +12,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.model.traffic import ClientTraffic
 from kafka_rolling_restart.roll.marker import Lockout, read
-from kafka_rolling_restart.roll.preflight import preflight
+from kafka_rolling_restart.roll.preflight.preflight import preflight
 from tests.bench import holds
 from tests.simulation.busy import BROKER, MIX, WORLDS
 from tests.simulation.schedule import BackgroundLoad, Signal

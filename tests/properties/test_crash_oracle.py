@@ -4,7 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.roll import crashes, ending, wait
+from kafka_rolling_restart.roll.ending import ending
+from kafka_rolling_restart.roll.trouble import crashes
+from kafka_rolling_restart.roll.waiting import wait
 from kafka_rolling_restart.rules.replacement import Cause
 from tests.properties.invariants import (
     INVARIANTS,

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from kafka_rolling_restart.errors import ExitStatus, Refused
-from kafka_rolling_restart.roll import preflight
+from kafka_rolling_restart.roll.preflight import preflight
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.quorum import Controllers
 from tests.simulation.schedule import (

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.roll import ending
+from kafka_rolling_restart.roll.ending import ending
 from tests.properties.invariants import (
     SimulatedRun,
     fails_only_for_an_allowed_reason,

@@ -15,7 +15,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.report import Report
-from kafka_rolling_restart.roll.preflight import preflight
+from kafka_rolling_restart.roll.preflight.preflight import preflight
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.signals import Signals
 from tests.simulation.kraft import Registry

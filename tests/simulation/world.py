@@ -19,11 +19,11 @@ from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress
 from kafka_rolling_restart.model.verdict import Verdict
 from kafka_rolling_restart.output.report import Report
-from kafka_rolling_restart.roll import clients as client_checks
 from kafka_rolling_restart.roll import plan as plans
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from kafka_rolling_restart.roll.marker import RecoveryMarker
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.trouble import clients as client_checks
 from kafka_rolling_restart.rules.order import Order
 from kafka_rolling_restart.settings.run import (
     AvailabilityRule,

@@ -12,7 +12,7 @@ import pytest
 from kafka_rolling_restart.cli.options import FIRST_SCREEN
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output.report_file import ReportFile
-from kafka_rolling_restart.roll.crashes import FAILED_AGAIN
+from kafka_rolling_restart.roll.trouble.crashes import FAILED_AGAIN
 from tests.support.readers import manual
 from tests.support.samples.html_reports import BEGAN, ignore, sample_run
 from tests.support.samples.incidents import CRASH, ISOLATED

@@ -20,7 +20,7 @@ from kafka_rolling_restart.explain import (
     listed,
     suggestions,
 )
-from kafka_rolling_restart.roll.outcome import ADVICE
+from kafka_rolling_restart.roll.ending.outcome import ADVICE
 from tests.support.readers import manual
 
 PACKAGE = Path(kafka_rolling_restart.__file__).parent

@@ -15,18 +15,18 @@ from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.progress import Step
 from kafka_rolling_restart.model.verdict import Health, Reason
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
-from kafka_rolling_restart.roll.batch.make_restart import restart_of
 from kafka_rolling_restart.roll.batch.one_broker import restart_one
 from kafka_rolling_restart.roll.batch.tasks import run_pre_stop_tasks
 from kafka_rolling_restart.roll.each_broker import for_each_broker, no_more_threads
-from kafka_rolling_restart.roll.ending import start_blindly
+from kafka_rolling_restart.roll.ending.ending import start_blindly
 from kafka_rolling_restart.roll.gate.clearance import Clearance, clear_last, wait_for_clearance
 from kafka_rolling_restart.roll.gate.lock import ensure_lock, renew_lock
 from kafka_rolling_restart.roll.gate.postponement import Postponement
-from kafka_rolling_restart.roll.pauses import pause_while_held, require_open_window
-from kafka_rolling_restart.roll.rejoin import RejoinCheck
+from kafka_rolling_restart.roll.make_restart import restart_of
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.wait import renew_health, wait_for_health
+from kafka_rolling_restart.roll.verify.rejoin import RejoinCheck
+from kafka_rolling_restart.roll.waiting.pauses import pause_while_held, require_open_window
+from kafka_rolling_restart.roll.waiting.wait import renew_health, wait_for_health
 
 RESEND_S = 5.0  # pause before the checks are repeated, if no stop command reached its host
 OTHERS_EVERY_S = 5.0  # between two checks of the nodes that are not being restarted

@@ -13,7 +13,6 @@ from kafka_rolling_restart.errors import (
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.progress import State, Step
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart, RestartCancelled
-from kafka_rolling_restart.roll.batch.make_restart import start_node
 from kafka_rolling_restart.roll.batch.same_host import (
     STOPPED_ANOTHER_NODE,
     UNRESPONSIVE_TIMEOUT_S,
@@ -28,8 +27,9 @@ from kafka_rolling_restart.roll.batch.tasks import (
     warn_if_kafka_too_old,
 )
 from kafka_rolling_restart.roll.gate.clearance import Clearance
-from kafka_rolling_restart.roll.rejoin import RejoinCheck
+from kafka_rolling_restart.roll.make_restart import start_node
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
+from kafka_rolling_restart.roll.verify.rejoin import RejoinCheck
 from kafka_rolling_restart.rules.guard import Facts, Failure, guard_takes_over
 
 RENEW_GUARD_EVERY_S = 30.0  # while post-stop tasks are running

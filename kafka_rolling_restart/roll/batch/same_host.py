@@ -14,8 +14,8 @@ from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.commands import Limits
 from kafka_rolling_restart.restart.messages import stop_option
 from kafka_rolling_restart.restart.observe.neighbours import Neighbours
-from kafka_rolling_restart.roll.batch.make_restart import neighbours_of, restart_of, start_node
 from kafka_rolling_restart.roll.each_broker import raise_all
+from kafka_rolling_restart.roll.make_restart import neighbours_of, restart_of, start_node
 from kafka_rolling_restart.roll.roll import Roll
 
 STOPPED_ANOTHER_NODE = "stopped-another-node"

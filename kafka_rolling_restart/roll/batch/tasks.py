@@ -16,8 +16,8 @@ from kafka_rolling_restart.model.progress import Step
 from kafka_rolling_restart.parallel import CallTimedOut
 from kafka_rolling_restart.roll.batch.task_limit import run_in_time
 from kafka_rolling_restart.roll.each_broker import raise_all
-from kafka_rolling_restart.roll.rejoin import RejoinCheck
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.verify.rejoin import RejoinCheck
 from kafka_rolling_restart.task import Tasks
 from kafka_rolling_restart.text import describe, masked
 

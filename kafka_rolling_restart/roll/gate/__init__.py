@@ -1,1 +1,1 @@
-"""The checks right before a stop. ``run_checks.py`` has their table."""
+"""Check right before a stop that it is safe, by the table in ``run_checks.py``."""

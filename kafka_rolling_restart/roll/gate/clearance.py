@@ -13,10 +13,10 @@ from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.stop import Stop, StopResult
 from kafka_rolling_restart.roll.gate.postponement import Postponement
 from kafka_rolling_restart.roll.gate.run_checks import GATE_CHECKS, Round, new_round
-from kafka_rolling_restart.roll.pauses import require_open_window
 from kafka_rolling_restart.roll.plan import choose_batch
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.wait import wait_for_health
+from kafka_rolling_restart.roll.waiting.pauses import require_open_window
+from kafka_rolling_restart.roll.waiting.wait import wait_for_health
 from kafka_rolling_restart.rules.gate import (
     SEND_WITHIN_S,
     CheckResult,

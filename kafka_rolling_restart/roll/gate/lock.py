@@ -10,7 +10,7 @@ from kafka_rolling_restart.model.observation import NodeObservation
 from kafka_rolling_restart.roll.each_broker import not_stopped
 from kafka_rolling_restart.roll.gate.retry import retry
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.wait import wait_for_health
+from kafka_rolling_restart.roll.waiting.wait import wait_for_health
 from kafka_rolling_restart.rules.liveness import ProcessChange, which_process
 
 SLOW_LOCK_S = 3.0  # a coordinator that has just moved responds late once, and then quickly

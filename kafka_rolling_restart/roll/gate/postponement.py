@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.verdict import Reason
-from kafka_rolling_restart.roll.pauses import require_open_window
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.wait import wait_for_health
+from kafka_rolling_restart.roll.waiting.pauses import require_open_window
+from kafka_rolling_restart.roll.waiting.wait import wait_for_health
 from kafka_rolling_restart.rules.gate import TRANSIENT_S
 
 PAUSE_S = 1.0

@@ -1,7 +1,7 @@
 """A simulated cluster whose brokers have a properties file that a test can change."""
 
 from kafka_rolling_restart.errors import RegistryUnavailable
-from kafka_rolling_restart.roll.preflight import preflight
+from kafka_rolling_restart.roll.preflight.preflight import preflight
 from tests.simulation.schedule import KRAFT, BrokerBehaviour, Schedule, TaskBehaviour
 from tests.simulation.world import World
 from tests.support.samples.properties_files import OPERATOR_FILE

@@ -13,7 +13,7 @@ from kafka_rolling_restart.errors import (
 from kafka_rolling_restart.model.broker import MetricsReading
 from kafka_rolling_restart.restart.start import Start
 from kafka_rolling_restart.restart.stop import Stop, StopResult
-from kafka_rolling_restart.roll.batch.make_restart import restart_of
+from kafka_rolling_restart.roll.make_restart import restart_of
 from tests.simulation.schedule import (
     KRAFT,
     BrokerBehaviour,

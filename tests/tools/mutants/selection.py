@@ -28,7 +28,7 @@ CRITICAL_PATHS = (
     "model/offline_replicas.py",
     "model/severity.py",
     "roll/gate",
-    "roll/certificates.py",
+    "roll/verify/certificates.py",
     "cluster/watch.py",
     "cluster/grace.py",
     "cluster/out_of_sync.py",

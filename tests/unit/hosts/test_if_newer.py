@@ -15,8 +15,8 @@ from kafka_rolling_restart.hosts.facts import SLACK_S, judge_changes
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.model.broker import Broker, Jvm, MetricsReading
 from kafka_rolling_restart.model.verdict import Problem
-from kafka_rolling_restart.roll.findings import MAX_LISTED
-from kafka_rolling_restart.roll.preflight import (
+from kafka_rolling_restart.roll.preflight.findings import MAX_LISTED
+from kafka_rolling_restart.roll.preflight.preflight import (
     leave_out_unchanged,
     leave_out_younger,
     report_notes,

@@ -10,7 +10,7 @@ from kafka_rolling_restart.hosts.facts import query_script
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.start_check.response import LOG_DIRS, SETTINGS
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm, Metrics, MetricsReading
-from kafka_rolling_restart.roll.findings import describe_unchecked, make_findings
+from kafka_rolling_restart.roll.preflight.findings import describe_unchecked, make_findings
 from kafka_rolling_restart.settings.secret import Secret
 from tests.support.fakes.shell import FakeShell
 

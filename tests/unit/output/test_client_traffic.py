@@ -16,7 +16,7 @@ from kafka_rolling_restart.output.notify import Notifier
 from kafka_rolling_restart.output.report_file import document
 from kafka_rolling_restart.output.tables import PROBLEM, RESTARTED, mark_of, result_table
 from kafka_rolling_restart.output.terminal.view import Scene, view
-from kafka_rolling_restart.roll.clients import ClientChecks
+from kafka_rolling_restart.roll.trouble.clients import ClientChecks
 from tests.support.fakes.common import no_warning
 from tests.support.readers.html_report import text_of
 from tests.support.readers.json_report import parse_report

@@ -8,7 +8,7 @@ from kafka_rolling_restart.output.changes import group_changes
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.terminal import plan
-from kafka_rolling_restart.roll.findings import list_problems
+from kafka_rolling_restart.roll.preflight.findings import list_problems
 from tests.support.fakes.common import EntryRecorder
 
 BROKERS = {broker_id: Broker(broker_id, f"kafka{broker_id}") for broker_id in range(1, 1001)}

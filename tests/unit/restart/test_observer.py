@@ -8,7 +8,7 @@ import pytest
 
 from kafka_rolling_restart.errors import BrokerDown, EndedEarly
 from kafka_rolling_restart.restart.observe.evidence import is_down
-from kafka_rolling_restart.roll.batch.make_restart import neighbours_of
+from kafka_rolling_restart.roll.make_restart import neighbours_of
 from tests.simulation.clock import FOREVER
 from tests.simulation.schedule import ALL_NODES, BrokerBehaviour, CommandBehaviour
 from tests.support.worlds import restart_harness

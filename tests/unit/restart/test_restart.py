@@ -29,7 +29,7 @@ from kafka_rolling_restart.restart.deadline import HOST_AWAY_LIMITS
 from kafka_rolling_restart.restart.observe.observer import Observer
 from kafka_rolling_restart.restart.start import Start
 from kafka_rolling_restart.restart.stop import Stop
-from kafka_rolling_restart.roll.batch.make_restart import neighbours_of, restart_of
+from kafka_rolling_restart.roll.make_restart import neighbours_of, restart_of
 from tests.simulation.clock import FOREVER
 from tests.simulation.machine import Machine
 from tests.simulation.schedule import (

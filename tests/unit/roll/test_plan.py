@@ -28,7 +28,8 @@ from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.tables import pieces
 from kafka_rolling_restart.roll import plan as plans
-from kafka_rolling_restart.roll.findings import (
+from kafka_rolling_restart.roll.plan import choose_nodes, require_own_commands
+from kafka_rolling_restart.roll.preflight.findings import (
     Finding,
     _make_finding,
     _same_jvms,
@@ -36,8 +37,7 @@ from kafka_rolling_restart.roll.findings import (
     make_findings,
     plan_rows,
 )
-from kafka_rolling_restart.roll.plan import choose_nodes, require_own_commands
-from kafka_rolling_restart.roll.preflight import describe_success
+from kafka_rolling_restart.roll.preflight.preflight import describe_success
 from kafka_rolling_restart.settings.run import ClusterConfig, HealthRule, RunSettings
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import Fault, FaultKind, Schedule

@@ -9,7 +9,7 @@ from kafka_rolling_restart.model.cluster_state import ClusterState
 from kafka_rolling_restart.model.progress import State, Step
 from kafka_rolling_restart.restart.commands import COMMAND_WARNED
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
-from kafka_rolling_restart.roll.wait import wait_for_health
+from kafka_rolling_restart.roll.waiting.wait import wait_for_health
 from tests.simulation.schedule import KRAFT, Schedule
 from tests.simulation.world import World
 from tests.support.worlds.schedules import HEALTHY_BROKER

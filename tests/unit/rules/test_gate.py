@@ -69,7 +69,7 @@ def test_only_the_clearance_and_leave_stopped_modules_create_a_stop():
 
     assert sorted(calling_modules) == [
         PACKAGE / "roll/gate/clearance.py",
-        PACKAGE / "roll/leave_stopped.py",
+        PACKAGE / "roll/losses/leave_stopped.py",
     ]
 
 

@@ -22,7 +22,7 @@ from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Q
 from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.model.observation import NodeObservation
 from kafka_rolling_restart.model.verdict import Health, Reason, Snapshot, Verdict
-from kafka_rolling_restart.roll.wait import what_to_do
+from kafka_rolling_restart.roll.waiting.wait import what_to_do
 from kafka_rolling_restart.rules.health import (
     judge,
     judge_cluster,

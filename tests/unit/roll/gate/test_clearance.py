@@ -4,8 +4,8 @@ import pytest
 
 from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.model.verdict import Reason
-from kafka_rolling_restart.roll.batch.make_restart import restart_of
 from kafka_rolling_restart.roll.gate.clearance import Clearance, clear_last, wait_for_clearance
+from kafka_rolling_restart.roll.make_restart import restart_of
 
 
 def clear(roll, ids):

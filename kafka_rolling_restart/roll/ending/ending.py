@@ -1,0 +1,597 @@
+"""End a run: check its brokers one last time, and report the outcome.
+
+If an internal error aborted the run, the brokers that it has stopped get a start command first.
+"""
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing, suppress
+from dataclasses import replace
+from functools import partial
+
+from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.errors import (
+    BrokerDown,
+    EndedEarly,
+    ExitStatus,
+    Interrupted,
+    ProgramBug,
+    RegistryUnavailable,
+    RollingRestartError,
+    SshError,
+)
+from kafka_rolling_restart.hosts.host import Host
+from kafka_rolling_restart.incident import END_THIS_RUN, Incident, Kind, with_summaries
+from kafka_rolling_restart.model.broker import Broker, counted, names, ranges
+from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
+from kafka_rolling_restart.model.observation import LostBrokers, NodeObservation
+from kafka_rolling_restart.model.progress import Record, State, Step
+from kafka_rolling_restart.model.verdict import Health, Reason
+from kafka_rolling_restart.restart.broker_restart import BrokerRestart
+from kafka_rolling_restart.restart.messages import start_option
+from kafka_rolling_restart.roll.ending.outcome import EndedBy, conclude, fate_if_not_back
+from kafka_rolling_restart.roll.losses.leave_stopped import store_losses
+from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA, data_loss_error
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.trouble import replication
+from kafka_rolling_restart.roll.trouble.crashes import report_at_end
+from kafka_rolling_restart.roll.trouble.stall_messages import STALLED
+from kafka_rolling_restart.roll.verify import open_checks
+from kafka_rolling_restart.roll.verify.changes import connection_options
+from kafka_rolling_restart.roll.verify.rejoin import RejoinCheck
+from kafka_rolling_restart.roll.waiting import lockouts
+from kafka_rolling_restart.rules.liveness import has_outlived_session, is_unreadable_member
+from kafka_rolling_restart.text import describe
+
+FINAL_CHECK_S = 10.0  # time limit for the final check of the restarted brokers
+# The same limit after Ctrl-C. It is shorter because the user is waiting, but must allow for a slow
+# link to the cluster.
+INTERRUPTED_FINAL_CHECK_S = 3.0
+# After Ctrl-C, the time limit for the check before that one, of the brokers that are not back.
+INTERRUPTED_RECHECK_S = 1.5
+MAX_HOSTS_IN_FINAL_CHECK = 20  # each needs an SSH login, and a thousand would take too long
+MAX_ABSENT_NODES_LISTED = 5  # more warnings would push the last lines off the screen
+LAST_RESORT_S = 15.0  # between two start commands after an internal error
+LAST_RESORT_STARTS = 3
+OF_RUNNING_BROKERS = (Kind.LOCKOUT, Kind.ISOLATED, Kind.NO_METADATA)
+
+
+def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
+    """Restart the brokers by ``work``, and judge how that ended, whatever ended it."""
+    ended_by: EndedBy = None
+    try:
+        try:
+            work()
+        finally:
+            roll.signals.ignore_further()  # from here on no signal replaces what ended the run
+    except (RollingRestartError, Interrupted) as error:
+        ended_by = error
+    except BaseException as error:  # whatever it is, a broker may be down
+        roll.report.traceback(error)
+        text = f"an internal error aborted the run: {describe(error)}; {_start_stopped(roll)}"
+        ended_by = ProgramBug(text, code="defect", node_ids=[node.id for node in roll.restarting])
+    try:
+        if isinstance(ended_by, (BrokerDown, Interrupted)):
+            ended_by = _check_restarting(roll, ended_by)
+    except Exception as error:  # the run still says what ended it
+        roll.report.traceback(error)
+    if roll.data_losses:  # nothing is more urgent, and other advice may be to start the broker
+        if ended_by is not None and not _is_superseded(roll, ended_by):
+            roll.report.warn(with_summaries(ended_by.incidents, str(ended_by)), code=ended_by.code)
+            roll.set_incidents("superseded error", ended_by.incidents)
+        store_losses(roll)
+        ended_by = data_loss_error(roll, list(roll.data_losses))
+    final = _check_at_end(roll, ended_by)
+    try:  # after the final check, because a broker that is down again needs its guard
+        if not final.may_be_down and not isinstance(ended_by, (BrokerDown, Interrupted)):
+            _dismiss_remaining_guards(roll, final)
+    except Exception as error:  # the run still says what ended it
+        roll.report.traceback(error)
+    incidents = _lasting_incidents(roll, ended_by, final)
+    suspicions = _find_suspicions(roll, ended_by, final)
+    outcome = conclude(ended_by, final, roll.hosts, roll.command_for, incidents, suspicions)
+    try:
+        _summarize(roll, final, outcome)
+    except Exception as error:  # a report that fails does not change how the run ended
+        roll.report.traceback(error)
+    return outcome
+
+
+def _lasting_incidents(roll: Roll, ended_by: EndedBy, final: FinalState) -> list[Incident]:
+    """Return the incidents of the error and those that are still open, as they are after the run.
+    The steps for a running broker no longer apply once it is down."""
+    down = {node.id for node in final.may_be_down}
+    incidents = []
+    for incident in (*(ended_by.incidents if ended_by else ()), *roll.progress.incidents):
+        if incident.kind in OF_RUNNING_BROKERS and down.issuperset(incident.broker_ids):
+            continue
+        steps = tuple(step for step in incident.steps if step != END_THIS_RUN)
+        incidents.append(replace(incident, steps=steps))
+    return incidents
+
+
+def _find_suspicions(roll: Roll, ended_by: EndedBy, final: FinalState) -> list[Incident]:
+    """Return what a run that ends early, as after Ctrl-C, has had no time to confirm."""
+    if ended_by is None:
+        return []
+    suspicions = []
+    try:
+        suspicions += [*replication.find_suspicions(roll), *open_checks.find_suspicions(roll)]
+        if ended_by.code != STALLED:  # otherwise, the error is about those lockouts
+            suspicions += lockouts.find_suspicions(roll, final.may_be_down)
+    except Exception as error:  # the run still says what ended it
+        roll.report.traceback(error)
+    return suspicions
+
+
+def _is_superseded(roll: Roll, error: RollingRestartError | Interrupted) -> bool:
+    """Return whether an error is only about brokers that would lose data."""
+    if isinstance(error, Interrupted):
+        return False
+    ids = {node.id for node in roll.data_losses}
+    return error.code == LOSES_DATA or bool(error.node_ids and error.node_ids <= ids)
+
+
+def report_how_to_finalise(roll: Roll) -> None:
+    """Say how to complete an upgrade, if all brokers run a newer Kafka than the cluster uses."""
+    used = 0
+    state = None
+    known: Mapping[int, int] = {}
+    with suppress(Exception):  # only a hint depends on these requests
+        used, known = roll.registry.metadata_versions()
+        state = roll.registry.state()
+    newest = min(known.values(), default=0)
+    if not 0 < used < newest:
+        return
+    preconditions = ""
+    if state and state.fenced:
+        fenced = ", ".join(ranges(sorted(state.fenced)))
+        preconditions = (
+            f". Before that, upgrade and start each fenced broker ({fenced}), "
+            "or remove it with `kafka-cluster.sh unregister`"
+        )
+    if state and state.quorum and (unseen := state.quorum.voter_ids - known.keys()):
+        controllers = ", ".join(ranges(sorted(unseen)))
+        preconditions += (
+            f". Before that, check that each controller that this run cannot query ({controllers}) "
+            "has also been upgraded: an older version would no longer start"
+        )
+    text = (
+        "NOTE: all running brokers support a newer metadata.version than the cluster uses. Once "
+        f"you are sure that you will not roll back: `kafka-features.sh {connection_options(roll)} "
+        f"upgrade --feature metadata.version={newest}`. This cannot be undone{preconditions}"
+    )
+    roll.report.say(text, code="upgrade-not-finalised")
+
+
+def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
+    fates = {final.fates[broker] for broker in final.incomplete}
+    if not roll.tasks.any:
+        fates -= NOT_BACK  # if only these remain, their start commands are enough
+    resume = ""
+    is_urgent = outcome.status in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT)
+    if fates and is_urgent:  # the last lines are for that
+        resume = roll.command_for([broker.id for broker in final.incomplete])
+    roll.enter(Step.ENDED)
+    absent = _find_other_absent_nodes(roll, final)
+    alive = [node for node in absent if has_outlived_session(_last_seen(roll, node))]
+    absent = [node for node in absent if node not in alive]
+    _record_final_findings(roll, final, absent)
+    roll.report.summary(roll.progress, final, resume, absent)
+    if alive:
+        text = f"still in the cluster, but metrics are unavailable: {names(alive)}"
+        roll.report.warn(f"{text}. Check the metrics endpoint, not Kafka", code="no-metrics")
+    if resume and roll.wrong_stop.option:
+        text = (
+            f"correct {roll.wrong_stop.option} in the command for the remaining brokers: it "
+            "stopped another node, and must stop only the target node"
+        )
+        roll.report.warn(text, code="stopped-another-node")
+    _warn_of_nodes_to_start(roll, final, absent, has_resume=bool(resume))
+
+
+def _record_final_findings(roll: Roll, final: FinalState, absent: Sequence[Broker]) -> None:
+    """Add to each broker's result what its last check found, unless its state shows that."""
+    for broker in final.may_be_down:
+        if not roll.record(broker).is_stopped:
+            roll.update_record(broker, final_finding="may be DOWN")
+    for broker in final.having(Fate.PENDING, Fate.SKIPPED):
+        # `absent` is empty before the first stop, and if all other nodes are gone
+        if broker in absent or _last_seen(roll, broker).member.is_absent:
+            roll.update_record(broker, final_finding="unavailable")
+
+
+def _last_seen(roll: Roll, node: Broker) -> NodeObservation:
+    return roll.watch.last_observation(node.id)
+
+
+def _warn_of_nodes_to_start(
+    roll: Roll, final: FinalState, absent: Sequence[Broker], has_resume: bool
+) -> None:
+    """Report how to start the nodes that have no start command below the last message."""
+    for node in absent[:MAX_ABSENT_NODES_LISTED]:
+        line = roll.hosts[node.id].start_by_hand
+        last = _last_seen(roll, node)
+        observed = "was not in the cluster"
+        if is_unreadable_member(last):
+            what = "had no readable metrics" if last.reading.shows_metrics else "did not respond"
+            observed = f"was in the cluster but {what}"
+        text = (
+            f"{node} {observed} at the last check, and this run has not stopped it. If it is not "
+            f"running, start it: `{line}`"
+        )
+        if node in roll.progress.left:
+            text += (
+                ". If it was decommissioned, leave its id out of the command for the remaining "
+                "brokers"
+            )
+        roll.report.warn(text, code="another-broker-away")
+    for broker in final.having(*IS_STARTING):
+        line = roll.hosts[broker.id].start_by_hand
+        text = f"has a new process: wait until it is back. If that process exits, run: `{line}`"
+        code = "broker-still-starting"
+        restart = roll.restarts[broker.id]
+        if restart.keeps_exiting:
+            text = f"keeps exiting: fix the cause. If it then has no process, run: `{line}`"
+            code = "crash-loop"
+        elif restart.address_problem:
+            text = (
+                f"{restart.address_problem}. If that address is a mistake, correct its listeners, "
+                f"then {restart.restart_by_hand}"
+            )
+        if roll.tasks.post_stop:
+            text += ". Check now that its properties file is still complete"
+        if broker.id in roll.offsets_before_stop:
+            text += ". Check now that its log directory has its data, because this run cannot"
+        roll.report.warn(text, roll.label(broker), code=code)
+    for broker in final.having(Fate.START_FAILED, Fate.STARTING_ANYWAY):
+        line = roll.hosts[broker.id].start_by_hand
+        where = (
+            "in this command and in the one for the remaining brokers"
+            if has_resume
+            else "in this command"
+        )
+        text = (
+            "its start command failed. Fix the cause. Then, if the broker is not running, start "
+            f"it: `{line}`. If {start_option(broker)} is wrong, correct it {where}"
+        )
+        roll.report.warn(text, roll.label(broker), code="start-failed")
+
+
+def _find_other_absent_nodes(roll: Roll, final: FinalState) -> list[Broker]:
+    """Return the nodes that this run did not stop, and that were not in the cluster at the last
+    check."""
+    if not final.touched or roll.progress.snapshot is None:
+        return []
+    ours = [*final.having(Fate.RESTARTED, Fate.MUST_STOP), *final.may_be_down]
+    others = [node for node in roll.brokers.values() if node not in ours and node.id in roll.hosts]
+    missing = roll.progress.snapshot.missing
+    absent = [node for node in others if node.id in missing]
+    # if all are absent, this machine has probably lost its network
+    if len(absent) == len(others) > 1:
+        return []
+    if missing.issuperset(roll.brokers):  # the same, if only one other node is left
+        return [node for node in absent if _last_seen(roll, node).member.is_absent]
+    return absent
+
+
+def _check_restarting(roll: Roll, error: BrokerDown | Interrupted) -> EndedBy:
+    """Check the brokers that are not back once more, and return what ends the run now.
+
+    The run may have given up on a broker long ago, if others of its batch took longer.
+    """
+    restarts = {
+        node: roll.restarts[node.id] for node in roll.restarting if node.id in roll.restarts
+    }
+    was_starting = [broker for broker, restart in restarts.items() if restart.status.is_starting]
+    time_limit = INTERRUPTED_RECHECK_S if isinstance(error, Interrupted) else FINAL_CHECK_S
+    back = _record_late_returns(roll, restarts, time_limit)
+    if isinstance(error, Interrupted):
+        return error
+    if back and not roll.restarting:
+        if not roll.wrong_stop.lost:
+            text = f"not back within the time limit, but running now: {names(back)}"
+            text += ". Check the log and the warnings above before you continue"
+            return EndedEarly(text, code="broker-back-late")
+        error = roll.wrong_stop.lost[0]  # the rest of the original error no longer applies
+    exited = [broker for broker in was_starting if restarts[broker].status.is_down]
+    others = [broker for broker in restarts if broker not in (*back, *was_starting)]
+    starting = [
+        broker
+        for broker in others
+        if restarts[broker].status.is_starting and not restarts[broker].keeps_exiting
+    ]
+    return _updated_error(error, roll.wrong_stop.lost, back=back, exited=exited, starting=starting)
+
+
+def _record_late_returns(
+    roll: Roll, restarts: Mapping[Broker, BrokerRestart], time_limit: float
+) -> list[Broker]:
+    """Check these brokers in parallel. Record those that are back by now, and return them."""
+    checks = {broker: restart.check_again for broker, restart in restarts.items()}
+    back = []
+    for broker, jvm in roll.clock.in_parallel(checks, limit=time_limit).items():
+        if jvm is None:
+            continue
+        roll.hosts[broker.id].guard.rest()
+        record = roll.record(broker)
+        is_complete = record.complete or not roll.tasks.any
+        problem = f"{record.problem}; it is back now" if record.problem else ""
+        with RejoinCheck(roll, broker).coming_back(jvm):
+            roll.mark_back(broker, jvm, roll.clock.now(), complete=is_complete, problem=problem)
+        if broker not in roll.data_losses:
+            back.append(broker)
+    return back
+
+
+def _dismiss_remaining_guards(roll: Roll, final: FinalState) -> None:
+    """Disarm the guards that have lost their connection to this run, although their nodes are back.
+    They would undo an operator's next stop. A node whose process was replaced again keeps its
+    guard, because it may be between two crashes."""
+
+    def dismiss(host: Host) -> None:
+        with suppress(SshError), closing(host):
+            if not host.guard.rest():
+                host.prepare()  # the new guard ends its predecessor, and is disarmed
+
+    hosts = {node: roll.hosts[node.id] for node in roll.done if node not in final.replaced}
+    calls = {
+        node: partial(dismiss, host) for node, host in hosts.items() if host.guard.may_be_armed
+    }
+    if calls and not _has_lost_lock(roll):  # otherwise, a guard there may belong to another run
+        roll.clock.in_parallel(calls, limit=FINAL_CHECK_S)
+
+
+def _has_lost_lock(roll: Roll) -> bool:
+    try:
+        with suppress(RegistryUnavailable):  # its coordinator may still be loading after a restart
+            roll.lease.lock.ensure_held()
+    except EndedEarly:
+        return True
+    return False
+
+
+def _updated_error(
+    error: BrokerDown,
+    lost: Sequence[BrokerDown],
+    *,
+    back: Sequence[Broker],
+    exited: Sequence[Broker],
+    starting: Sequence[Broker],
+) -> BrokerDown:
+    """Extend ``error`` with what has changed since it was raised.
+
+    ``lost`` holds the errors about nodes that a wrong stop command stopped, and that this run
+    cannot start.
+    """
+    parts = [error, *(other for other in lost if not error.includes(other))]
+    if len(parts) == 1 and not (back or exited or starting):
+        return error
+    sentences = [str(part) for part in parts]
+    if back:
+        sentences.append(f"{names(back)} has since come back")
+    if exited:
+        sentences.append(f"The new process for {names(exited)} has since exited")
+    if starting:
+        sentences.append(
+            f"A new process is now running for {names(starting)}: wait until the broker is back"
+        )
+    code = error.code
+    if exited and code == "broker-still-starting":
+        code = "broker-down"
+    node_ids = [node.id for node in (*back, *exited, *starting)]
+    return BrokerDown(". ".join(sentences), code=code, node_ids=node_ids, parts=parts)
+
+
+def _check_at_end(roll: Roll, ended_by: EndedBy) -> FinalState:
+    """Return what became of each broker. They are checked once more, unless the last wait has just
+    seen that all are healthy."""
+    time_limit = INTERRUPTED_FINAL_CHECK_S if isinstance(ended_by, Interrupted) else FINAL_CHECK_S
+    try:
+        missing = _find_missing(roll, time_limit) if ended_by is not None else LostBrokers()
+    except Exception as error:  # the run still says what ended it, and which broker is down
+        roll.report.traceback(error)
+        missing = LostBrokers(unseen=tuple(roll.done))
+    for broker in (*missing.gone, *missing.stopping):
+        if broker not in roll.done:  # its stop seemed to do nothing, so nobody has started it
+            roll.add_to_plan(broker)
+            roll.update_record(broker, state=State.RESTARTING)
+    if any(reason.code == "restart-in-progress" for reason in roll.progress.reasons):
+        # the cluster was not checked since the last stop
+        roll.update_progress(health=None, reasons=())
+    records = roll.progress.records
+    fates = {record.broker: _fate(roll, record, missing, ended_by) for record in records}
+    why_again = {record.broker: record.why_again for record in records if record.why_again}
+    final = FinalState(fates, tuple(roll.progress.left), roll.touched, missing.replaced, why_again)
+    _mark_unhealthy(roll, final.may_be_down)
+    gone = final.having(Fate.GONE_AGAIN, Fate.REFUSES, Fate.REPLACED)
+    for broker in gone:
+        state = State.RESTARTED if final.fates[broker] is Fate.REPLACED else State.DOWN
+        problems = filter(None, [roll.record(broker).problem, "went down again after its restart"])
+        roll.update_record(broker, state=state, problem="; ".join(problems))
+    if not isinstance(ended_by, Interrupted):
+        _report_log_errors(roll, gone)
+    try:
+        report_at_end(roll, final)
+    except Exception as error:  # the run still says what ended it
+        roll.report.traceback(error)
+    return final
+
+
+def _fate(roll: Roll, record: Record, missing: LostBrokers, ended_by: EndedBy) -> Fate:
+    broker = record.broker
+    if loss := roll.data_losses.get(broker):
+        return Fate.MUST_STOP if loss.stop_failure else Fate.LEFT_STOPPED
+    if record.is_stopped:
+        return fate_if_not_back(record, roll.restarts.get(broker.id), ended_by)
+    if broker in missing.stopping:
+        return Fate.STOPPED_BY_OTHERS
+    if broker in missing.gone:
+        return _fate_if_gone(broker, missing)
+    # If the cluster was healthy after this restart, a new process does not mean that it is down.
+    is_unhealthy = roll.progress.health is Health.UNHEALTHY and record.recovered_at is None
+    if broker in missing.replaced and is_unhealthy:
+        return Fate.REPLACED
+    if broker in missing.unseen:
+        # If the cluster recovered from this restart, and the run went on to another one, probably
+        # only our network is down.
+        is_probably_up = _recovered_before_another_restart(roll, record)
+        if not is_probably_up or broker.id in roll.watch.absent:
+            return Fate.UNKNOWN
+    if record.state is State.PENDING:
+        return Fate.PENDING
+    if record.state is State.SKIPPED:
+        return Fate.SKIPPED
+    return Fate.RESTARTED
+
+
+def _fate_if_gone(broker: Broker, missing: LostBrokers) -> Fate:
+    if broker in missing.replaced:
+        return Fate.REPLACED
+    if broker in missing.members:
+        return Fate.REFUSES
+    return Fate.GONE_AGAIN
+
+
+def _recovered_before_another_restart(roll: Roll, record: Record) -> bool:
+    healthy_at = record.recovered_at or math.inf
+    others = roll.progress.having(State.RESTARTED)
+    return any((other.recovered_at or math.inf) > healthy_at for other in others)
+
+
+def _report_log_errors(roll: Roll, gone: Sequence[Broker]) -> None:
+    """Report the last log errors of brokers that were back and went down again. Takes a few seconds
+    at most."""
+    now = roll.clock.now()
+    calls = {}
+    for broker in gone[:MAX_HOSTS_IN_FINAL_CHECK]:
+        since_stop_s = now - (roll.record(broker).stopped_at or now)
+        calls[broker] = partial(roll.hosts[broker.id].last_log_errors, since_stop_s)
+    for broker, errors in roll.clock.in_parallel(calls).items():
+        roll.hosts[broker.id].close()
+        if errors:
+            roll.update_record(broker, problem=errors.appended_to(roll.record(broker).problem))
+            text = f"went down again.{errors}"
+            roll.report.warn(text, roll.label(broker), code="broker-failed-again")
+
+
+def _find_missing(roll: Roll, time_limit: float) -> LostBrokers:
+    """Check the brokers that got a stop command and are not known to be down. Also check the other
+    nodes on the same hosts, which that command may have stopped too.
+
+    Where the metrics cannot show a controlled shutdown, query the host instead, but only for the
+    last `MAX_HOSTS_IN_FINAL_CHECK` nodes.
+    """
+    records = roll.progress.having(State.RESTARTED, State.PENDING)
+    brokers = [record.broker for record in records if record.stopped_at is not None]
+    unfinished = [broker for broker in roll.done if broker.id in roll.restarts]
+    others = roll.other_nodes_on_same_hosts([*roll.restarting, *unfinished])
+    others = [node for node in others if node not in brokers]
+    brokers += others
+    without_process_metrics = [
+        broker for broker in brokers if not roll.watch.metrics_of(broker).shows_process
+    ]
+    hosts = {
+        broker.id: roll.hosts[broker.id]
+        for broker in without_process_metrics[-MAX_HOSTS_IN_FINAL_CHECK:]
+    }
+    recheck_s = FINAL_CHECK_S - INTERRUPTED_FINAL_CHECK_S
+    if roll.restarts:  # after a second signal, the user is waiting for the start commands
+        recheck_s = min(recheck_s, time_limit)
+    until = roll.clock.now() + recheck_s
+    try:
+        checks = {broker_id: host.find_process for broker_id, host in hosts.items()}
+        missing = roll.watch.missing(brokers, time_limit, checks)
+        # KRaft may fence a running broker for a few seconds, so check again
+        while missing.gone and (remaining_s := until - roll.clock.now() - 1.0) > 0:
+            roll.clock.sleep(1.0)
+            limit = min(remaining_s, INTERRUPTED_FINAL_CHECK_S)
+            again = roll.watch.missing(missing.gone, limit, checks)
+            missing = replace(
+                missing,
+                gone=(*again.gone, *again.unseen),
+                members=again.members,
+                stopping=(*missing.stopping, *again.stopping),
+                replaced=tuple(dict.fromkeys([*missing.replaced, *again.replaced])),
+            )
+        members = set(missing.survivors)
+        gone = tuple(broker for broker in missing.gone if broker not in members)
+        unseen = tuple(broker for broker in missing.unseen if broker not in members.union(others))
+        return replace(missing, gone=gone, unseen=unseen)
+    finally:
+        for host in hosts.values():
+            host.close()
+
+
+def _mark_unhealthy(roll: Roll, brokers: Sequence[Broker]) -> None:
+    """Mark the cluster as unhealthy in all reports if there are ``brokers`` that may be down."""
+    reasons = tuple(
+        Reason(
+            f"away {broker.id}",
+            f"{broker} was stopped by this run, and may be DOWN",
+            code="broker-down",
+        )
+        for broker in brokers
+    )
+    if reasons:
+        roll.update_progress(health=Health.UNHEALTHY, reasons=reasons, healthy=0)
+
+
+def _start_stopped(roll: Roll) -> str:
+    """Start the brokers that this run has stopped: an internal error must not keep them down.
+    Return the result and what to do, for the last message."""
+    if not roll.restarting:
+        return "no broker was stopped at the time"
+    works = {broker: partial(start_blindly, roll, broker) for broker in roll.restarting}
+    try:
+        if len(works) > 1:
+            return "; ".join(result() for result in roll.clock.concurrently(works).values())
+    except RuntimeError:  # no more threads: then one after the other
+        pass
+    return "; ".join(work() for work in works.values())
+
+
+def start_blindly(roll: Roll, broker: Broker) -> str:
+    """Send the start command until the broker is back, or until it was sent after the old process
+    had exited: before that, a start does nothing. Return the result.
+
+    Nothing is sent if no stop was sent, nor while the last start command runs.
+    """
+    restart, host = roll.restarts.get(broker.id), roll.hosts[broker.id]
+    if restart is None or not restart.commands.has_begun:
+        return f"{broker} was not sent a stop command"
+    until = roll.clock.now() + roll.rule.limit
+    count = 0
+    result = "nothing was sent"
+    while not restart.is_back_by_now() and not restart.is_cancelled:
+        was_gone = restart.observer.process.observe_old().is_absent
+        is_over = roll.clock.now() >= until
+        result, has_worked = _send_start(host, roll.clock, until)
+        count += 1
+        text = f"internal error: start attempt {count}: {result}"
+        roll.report.warn(text, roll.label(broker), code="defect")
+        is_enough = (was_gone and has_worked) or (is_over and count >= LAST_RESORT_STARTS)
+        if is_enough or roll.signals.signal_came_too_late:
+            break
+    return (
+        f"{broker} may be DOWN. This run sent its start command {counted(count, 'time')}; the "
+        f"last attempt: {result}. Check whether it is running on the host. If not, run the "
+        "command below"
+    )
+
+
+def _send_start(host: Host, clock: Clock, until: float) -> tuple[str, bool]:
+    """Send the start command, and wait `LAST_RESORT_S`; if it still runs, wait for its end until
+    ``until`` (monotonic s). Return the result, and whether the command has succeeded."""
+    try:
+        command = host.start(max(until - clock.now(), LAST_RESORT_S))
+        clock.sleep(LAST_RESORT_S)
+        while not command.ended and clock.now() < until:
+            clock.sleep(1.0)
+        if not command.ended:
+            return "the start command has not finished", False
+        result = command.result()
+        return str(result), result.status == 0
+    except Exception as error:  # it is reported in the last message
+        clock.sleep(LAST_RESORT_S)  # also pause after an immediate failure
+        return str(error), False

@@ -1,0 +1,170 @@
+"""Keep a line that is lost from a broker's properties file from deleting data.
+
+`rules/hazards.py` finds such a line. A roll looks for it at four moments:
+
+1. In the preflight, which refuses the run.
+2. Right before the stop, because the file may have changed since.
+3. After the post-stop tasks, which is when an upgrade has replaced the file.
+4. As soon as the broker has joined (`rejoin.py`). That covers a file that the start generates, and
+   hosts that cannot be checked.
+
+After the last two, `leave_stopped.py` makes sure that the broker does not run, and
+`recorded_losses.py` refuses later runs. `loss_messages.py` has the texts.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+
+from kafka_rolling_restart.errors import EndedEarly
+from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.changes import DataLoss, RunningSettings, Unreadable
+from kafka_rolling_restart.model.next_settings import NextSettings
+from kafka_rolling_restart.roll.losses import loss_messages
+from kafka_rolling_restart.roll.losses.leave_stopped import leave_stopped
+from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.running_settings import read_running_settings, read_topic_settings
+from kafka_rolling_restart.rules.changes import as_read_at_start
+from kafka_rolling_restart.rules.hazards import (
+    describe_topics_at_risk,
+    find_lost_lines,
+    find_other_harms,
+    find_signs,
+    next_log_dirs,
+    topics_at_risk,
+)
+
+ReadTopics = Callable[[], Mapping[str, Mapping[str, str]] | Unreadable]
+
+
+def _find_loss(
+    roll: Roll,
+    running: RunningSettings,
+    upcoming: NextSettings,
+    planned: NextSettings | None,
+    read_topics: ReadTopics,
+    is_before_stop: bool,
+) -> DataLoss | None:
+    sentences = []
+    lines = []
+    all_topics = []
+    for lost in find_lost_lines(running, upcoming, planned):
+        if (lost.line, lost.intended) in roll.harmless_lines:
+            continue
+        harm = lost.harm
+        if lost.topic_setting:
+            own_settings = read_topics()
+            if isinstance(own_settings, Unreadable):
+                topics = describe_topics_at_risk([lost])
+                harm += f" in {topics} (cannot list them: {own_settings.reason})"
+                all_topics.append(topics)
+            elif at_risk := topics_at_risk(lost, own_settings, running, upcoming):
+                harm += f" in {loss_messages.name_topics(at_risk)}"
+                all_topics.append(loss_messages.name_topics(at_risk, most=len(at_risk)))
+            else:
+                # The verdict stays, because a topic that is created later has no old records. But
+                # after a stop, the list may have come from a broker with incomplete metadata.
+                if is_before_stop:
+                    roll.harmless_lines.add((lost.line, lost.intended))
+                continue
+        lines.append(lost)
+        sentences.append(f"`{lost.line}` is gone from its properties file. With {harm}")
+    if not lines:
+        return None
+    signs = find_signs(running, upcoming, planned)
+    is_replaced = signs.is_file_replaced(ignored_names=[lost.name for lost in lines])
+    if is_replaced:
+        harms = find_other_harms(running, upcoming)
+        sentences.append(loss_messages.describe_replacement(signs, harms))
+    return DataLoss(
+        lines=tuple(lines),
+        reason=". ".join(sentences),
+        is_replaced=is_replaced,
+        path=upcoming.path,
+        topics=" and ".join(dict.fromkeys(all_topics)),
+        log_dirs=next_log_dirs(running, upcoming),
+    )
+
+
+# Before the stop
+
+
+def describe_refusal(
+    roll: Roll,
+    running: RunningSettings,
+    upcoming: NextSettings,
+    read_topics: ReadTopics,
+    planned: NextSettings | None = None,
+) -> str:
+    """Return why a running broker must not be restarted with these settings, or ""."""
+    loss = _find_loss(roll, running, upcoming, planned, read_topics, is_before_stop=True)
+    return loss_messages.describe_refusal(loss) if loss else ""
+
+
+def require_safe_stop(roll: Roll, node: Broker) -> None:
+    """Raise `EndedEarly` if the restart would lose data, according to the check on the host that
+    has just run. Warn if a failure keeps this run from knowing that."""
+    running = roll.running_settings.get(node.id)
+    if isinstance(running, Unreadable) and not running.is_permanent:
+        running = roll.running_settings[node.id] = read_running_settings(roll, node)
+        if isinstance(running, Unreadable):
+            _warn_unchecked(roll, node, f"its settings could not be read: {running.reason}")
+    if not isinstance(running, RunningSettings):
+        return
+    configuration = roll.hosts[node.id].last_configuration
+    planned = roll.planned_settings.get(node.id)
+    if configuration.settings is None:
+        if planned is not None:
+            reason = f"the check on its host did not complete: {configuration.why_unchecked}"
+            _warn_unchecked(roll, node, reason)
+        return
+    read_topics = partial(read_topic_settings, roll.registry, roll.clock)
+    if refusal := describe_refusal(roll, running, configuration.settings, read_topics, planned):
+        raise EndedEarly(f"{node} was not stopped: {refusal}", code=LOSES_DATA)
+    roll.planned_settings[node.id] = configuration.settings
+
+
+def _warn_unchecked(roll: Roll, node: Broker, reason: str) -> None:
+    text = (
+        f"{node} is restarted without a check for lines that are lost from its properties file, "
+        f"because {reason}. Check that the file is complete"
+    )
+    roll.warn_once(text, code="configuration-unchecked", key=f"lines {node.id}", is_urgent=True)
+
+
+# After the stop
+
+
+def check_file(roll: Roll, node: Broker, running: RunningSettings) -> None:
+    """Leave a broker stopped if the file on its host loses data."""
+    configuration = roll.hosts[node.id].read_stopped_configuration()
+    if configuration.settings is not None:
+        if loss := _find_loss_after_stop(roll, node, running, configuration.settings):
+            leave_stopped(roll, node, loss)
+    elif node.id in roll.planned_settings and configuration.why_unchecked:
+        text = (
+            "its properties file could not be checked after its stop, so its settings are "
+            f"compared only once it is back: {configuration.why_unchecked}"
+        )
+        roll.warn_once(
+            text, roll.label(node), code="configuration-unchecked", key=f"file {node.id}"
+        )
+
+
+def find_loss_after_start(
+    roll: Roll, node: Broker, before: RunningSettings, now: RunningSettings
+) -> DataLoss | None:
+    """Return the loss if a broker has started with settings that lose data."""
+    before = replace(before, overridden_by=now.overridden_by)
+    read = as_read_at_start(now, roll.planned_settings.get(node.id))
+    loss = _find_loss_after_stop(roll, node, before, read)
+    return replace(loss, has_run=True) if loss else None
+
+
+def _find_loss_after_stop(
+    roll: Roll, node: Broker, before: RunningSettings, settings: NextSettings
+) -> DataLoss | None:
+    planned = roll.planned_settings.get(node.id)
+    read_topics = partial(read_topic_settings, roll.registry, roll.clock)
+    return _find_loss(roll, before, settings, planned, read_topics, is_before_stop=False)

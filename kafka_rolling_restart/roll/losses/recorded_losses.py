@@ -1,0 +1,156 @@
+"""Refuse a run while a broker has not recovered from a loss that an earlier run found.
+
+Something may start a broker that was left stopped. The cluster then looks healthy, but an election
+spreads the loss, and the next restart repeats it on another broker.
+
+A record ends when its broker runs with a line that an operator has chosen, runs under a dynamic
+override, or has been removed from the cluster. The record of the line for tiered storage also ends
+once no topic is tiered. The record of a broker that came back empty ends once it runs again,
+because starting it accepts the loss. --no-configuration-check applies to one run, and ends no
+record.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.errors import Refused, RegistryUnavailable
+from kafka_rolling_restart.incident import Incident, Kind
+from kafka_rolling_restart.model.broker import Broker, names
+from kafka_rolling_restart.model.changes import Unreadable
+from kafka_rolling_restart.output.report import Report
+from kafka_rolling_restart.registry.base import Registry
+from kafka_rolling_restart.roll.losses.loss_messages import (
+    LOSES_DATA,
+    SPREADS,
+    recovery_steps,
+    stop_step,
+    way_past,
+)
+from kafka_rolling_restart.roll.marker import RecordedLoss, RecoveryMarker
+from kafka_rolling_restart.roll.running_settings import read_topic_settings, request_settings
+from kafka_rolling_restart.rules.hazards import TIERED_STORAGE, find_tiered_topics, is_still_lost
+
+
+@dataclass(frozen=True)
+class _Lasting:
+    """A record that has not ended, with the state of its broker as a clause."""
+
+    record: RecordedLoss
+    state: str
+    is_losing: bool = False
+
+
+@dataclass(frozen=True)
+class RecordedLosses:
+    """Checks the records of a marker. ``commands_of`` returns a node's stop and start command."""
+
+    registry: Registry
+    clock: Clock
+    report: Report
+    commands_of: Callable[[Broker], tuple[str, str]]
+    is_ignored: bool  # --no-configuration-check
+    election: str  # see `election_command`
+
+    def check_before_plan(self, marker: RecoveryMarker) -> None:
+        """Like `check`, but also report the records that do not refuse the run. This comes first,
+        because other messages about a missing broker advise starting it."""
+        records = marker.losses
+        self.check(marker)
+        for record in records:
+            if record in marker.losses:
+                result = "This run ignores that (--no-configuration-check)"
+            elif record.loss.emptied_partition:
+                result = (
+                    "Unless its old log directory was restored, those records are lost. Fix the "
+                    "cause on every host before more brokers are restarted"
+                )
+            elif not record.loss.lines:  # version 1.3.0 did not record them
+                result = "Check that its file is complete: this run cannot tell"
+            else:
+                self.report.say(f"{_describe(record)}. That has been resolved", str(record.node))
+                continue
+            text = f"{_describe(record)}. {result}"
+            self.report.warn(text, str(record.node), code=LOSES_DATA, is_urgent=True)
+
+    def check(self, marker: RecoveryMarker) -> None:
+        """Remove the records that have ended. Raises `Refused` if any other remains."""
+        lasting = []
+        for record in marker.losses:
+            if finding := self._find_lasting(record):
+                lasting.append(finding)
+            else:
+                marker.remove_loss(record.node.id)
+        if lasting and not self.is_ignored:
+            raise self._refusal(sorted(lasting, key=lambda finding: not finding.is_losing))
+
+    def _find_lasting(self, record: RecordedLoss) -> _Lasting | None:
+        node = record.node
+        if not self.registry.observe([node.id])[node.id].is_present:
+            if self._is_removed(node):
+                return None
+            return _Lasting(record, "is not in the cluster, and its start may LOSE DATA")
+        if not record.loss.lines:
+            return None
+        running = request_settings(self.registry, self.clock, node)
+        if isinstance(running, Unreadable):
+            state = f"may be LOSING DATA, but its settings cannot be read ({running.reason})"
+            return _Lasting(record, state)
+        lines = [lost for lost in record.loss.lines if is_still_lost(lost, running)]
+        if any(lost.name != TIERED_STORAGE or self._may_have_tiered_topics() for lost in lines):
+            return _Lasting(record, "was started, and is LOSING DATA", is_losing=True)
+        return None
+
+    def _may_have_tiered_topics(self) -> bool:
+        own_settings = read_topic_settings(self.registry, self.clock)
+        return isinstance(own_settings, Unreadable) or bool(find_tiered_topics(own_settings))
+
+    def _is_removed(self, node: Broker) -> bool:
+        """A broker that is only stopped still has replicas assigned to it."""
+        with suppress(RegistryUnavailable):
+            if placement := self.registry.placement():
+                partitions = [
+                    replicas for topic in placement.topics for replicas in topic.partitions
+                ]
+                return bool(partitions) and all(node.id not in item.assigned for item in partitions)
+        return False
+
+    def _refusal(self, lasting: list[_Lasting]) -> Refused:
+        first, *others = lasting
+        summary = f"{first.record.node} {first.state}"
+        sentences = [f"{summary}: {_describe(first.record)}"]
+        if others:
+            sentences.append(f"This also affects {names([other.record.node for other in others])}")
+        if first.is_losing:
+            sentences.append(SPREADS)
+        sentences.append("No broker was touched. Follow the steps below, on its host as root")
+        if first.record.loss.lines or first.record.loss.emptied_partition:
+            sentences.append(way_past(first.record.loss))
+        sentences.append("To go ahead without this check, add --no-configuration-check")
+        stops = []
+        losses = {}
+        for finding in lasting:
+            node = finding.record.node
+            loss = finding.record.loss
+            when = "if it is running without that line"
+            if finding.is_losing:
+                when = "NOW"
+            elif loss.emptied_partition:
+                when = "if it is running without its data"
+            stops.append(stop_step(node, self.commands_of(node)[0], when))
+            losses[node] = replace(loss, has_run=loss.has_run or finding.is_losing)
+        steps = recovery_steps(
+            stops, losses, lambda node: self.commands_of(node)[1], self.election, may_have_run=True
+        )
+        ids = tuple(node.id for node in losses)
+        incident = Incident(Kind.DATA_LOSS, LOSES_DATA, summary, ids, steps)
+        return Refused(". ".join(sentences), code=LOSES_DATA, incidents=[incident])
+
+
+def _describe(record: RecordedLoss) -> str:
+    lines = " and ".join(f"`{lost.line}`" for lost in record.loss.lines) or "a line"
+    finding = f"its properties file had lost {lines}"
+    if record.loss.emptied_partition:
+        finding = "it had come back without its data"
+    return f"an earlier run ({record.by}) found at {record.at:%Y-%m-%d %H:%M} that {finding}"

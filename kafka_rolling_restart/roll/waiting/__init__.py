@@ -1,0 +1,1 @@
+"""Wait between two batches: for health, for leaders, for locked-out clients, or for a person."""

@@ -1,0 +1,266 @@
+"""Which ends of a roll are incidents, and when an incident ends."""
+
+from dataclasses import replace
+
+import pytest
+
+from kafka_rolling_restart.errors import ExitStatus, Refused, UsageError
+from kafka_rolling_restart.incident import END_THIS_RUN, Kind
+from kafka_rolling_restart.roll.trouble import left_down
+from tests.simulation.background_load import BackgroundPartition, CutOffPartition
+from tests.simulation.cli_world import CliWorld
+from tests.simulation.clock import FOREVER
+from tests.simulation.schedule import (
+    BrokerBehaviour,
+    CommandBehaviour,
+    Operator,
+    Schedule,
+    Signal,
+    every_attempt,
+)
+from tests.simulation.world import World
+from tests.support.worlds.crashes import crashing
+from tests.support.worlds.file_world import (
+    FILE_WITHOUT_RETENTION,
+    was_restarted,
+    world_with_replaced_file,
+)
+from tests.support.worlds.schedules import HEALTHY_BROKER
+
+THREE = Schedule(brokers=(HEALTHY_BROKER,) * 3, has_usable_listener=True)
+SHORT_RUN = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
+NO_START = BrokerBehaviour(start_attempts=every_attempt(CommandBehaviour(takes_effect=False)))
+
+
+class LeaderlessPartition(BackgroundPartition):
+    def isr(self, _in_sync):
+        return ()
+
+
+def kinds(incidents):
+    return [(incident.kind, incident.broker_ids) for incident in incidents]
+
+
+def after_restart_of_broker_3(partition, seconds=FOREVER, **schedule):
+    """Return a cluster that has a partition for a while, from 20 s after that restart."""
+    world = CliWorld(replace(THREE, **schedule))
+    server = world.servers[2]
+    world.background.at = lambda moment: (
+        [partition]
+        if was_restarted(server) and 0 < moment - server.jvm.started_at - 20 < seconds
+        else []
+    )
+    return world
+
+
+def isolating_world(seconds=FOREVER, **schedule):
+    return after_restart_of_broker_3(CutOffPartition("t", (3, 1, 2), (1, 2)), seconds, **schedule)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        pytest.param({"operator": Operator(canary=1, confirms=None)}, id="canary"),
+        pytest.param({"operator": Operator(window_s=20)}, id="window"),
+        pytest.param({"signals": (Signal(after_stop=1),)}, id="signal"),
+        pytest.param({"brokers": (BrokerBehaviour(catch_up_s=FOREVER),) * 3}, id="lag"),
+    ],
+)
+def test_harmless_early_end_pages_nobody(changes):
+    world = World(replace(THREE, **changes))
+
+    assert world.run().exit_code != 0
+    assert (world.report_file.incidents, world.outcome.incidents) == ([], ())
+    assert world.ending.steps == ()
+
+
+def test_isolation_is_open_during_the_wait_and_its_steps_come_before_the_resume_command():
+    world = isolating_world()
+
+    world.run_cli("--broker-ids=3,2")
+
+    (during_wait,) = world.report_file.incidents
+    (at_end,) = world.outcome.incidents
+    assert kinds([during_wait]) == kinds([at_end]) == [(Kind.ISOLATED, (3,))]
+    assert during_wait.steps == (END_THIS_RUN, *at_end.steps)
+    assert f": {at_end.summary}. The cluster was not healthy" in world.ending.message
+    assert "command below" not in world.ending.message
+    assert world.ending.steps[-1].startswith("# 5. Only then, resume the roll")
+    assert world.console.lines[-1] == f"{world.ending.commands[0]}\n"
+
+
+def test_slow_leader_pages_nobody_although_another_replica_has_lagged_for_longer():
+    world = CliWorld(THREE)
+    old = CutOffPartition("old", (1, 2, 3), out_of_sync=(2,))
+    slow = [BackgroundPartition(f"t{node}", (3, node), out_of_sync=(node,)) for node in (1, 2)]
+    world.background.at = lambda moment: (
+        [old, *slow] if moment > world.command_started_at + 40 else [old]
+    )
+
+    world.run_cli("--broker-ids=1", "--unhealthy-time-limit=200")
+
+    assert (world.report_file.incidents, world.outcome.incidents) == ([], ())
+
+
+def test_isolation_that_begins_just_before_the_time_limit_is_only_a_suspicion():
+    world = CliWorld(THREE)
+    old = BackgroundPartition("old", (1, 2, 3), out_of_sync=(2,))
+    alone = CutOffPartition("t", (3, 1, 2), out_of_sync=(1, 2))
+    world.background.at = lambda moment: (
+        [old, alone] if moment > world.command_started_at + 52 else [old]
+    )
+
+    world.run_cli(*SHORT_RUN, "--broker-ids=1")
+
+    assert world.outcome.incidents == ()
+    assert kinds(world.outcome.suspicions) == [(Kind.ISOLATED, (3,))]
+
+
+def test_each_broker_of_a_batch_that_is_down_has_a_step_with_its_command():
+    world = World(Schedule(brokers=(NO_START, NO_START), max_unavailable=2))
+
+    world.run()
+
+    (incident,) = world.outcome.incidents
+    assert [step.command for step in incident.steps] == [host.start_by_hand for host in world.hosts]
+
+
+def test_incident_that_has_ended_is_no_longer_listed():
+    world = isolating_world(seconds=60, signals=(Signal(after_stop=1, delay_s=120),))
+
+    world.run_cli("--broker-ids=3,2")
+
+    assert kinds(world.report_file.incidents) == [(Kind.ISOLATED, (3,))]
+    assert (world.outcome.incidents, world.ending.steps) == ((), ())
+
+
+@pytest.mark.parametrize(("delay_s", "is_confirmed"), [(45, False), (90, True)])
+def test_interrupted_run_prints_the_steps_but_pages_only_if_it_has_waited(delay_s, is_confirmed):
+    world = isolating_world(signals=(Signal(after_stop=1, delay_s=delay_s),))
+
+    world.run_cli("--broker-ids=3,2")
+
+    assert bool(world.outcome.incidents) is is_confirmed
+    assert "DO NOT STOP broker 3" in world.ending.message
+    assert END_THIS_RUN.text not in world.ending.text
+
+
+@pytest.mark.parametrize(
+    ("first", "code"),
+    [(BrokerBehaviour(metadata_delay_s=FOREVER), Kind.NO_METADATA), (NO_START, Kind.DOWN)],
+)
+def test_broker_that_does_not_serve_after_its_restart_is_an_incident(first, code):
+    world = World(replace(THREE, brokers=(first, HEALTHY_BROKER, HEALTHY_BROKER)))
+
+    world.run()
+
+    assert kinds(world.outcome.incidents) == [(code, (1,))]
+
+
+@pytest.mark.parametrize("has_partitions", [True, False])
+def test_broker_without_metadata_pages_only_if_it_has_partitions(has_partitions):
+    world = World(THREE)
+    client = world.registry._kafka.client
+    client.has_metadata = lambda address, _timeout: not was_restarted(client._node_at(address))
+    if not has_partitions:
+        read = client.metadata
+        client.metadata = lambda *args, **options: replace(
+            read(*args, **options), with_replicas=frozenset([2, 3])
+        )
+
+    world.run()
+
+    expected = [(Kind.NO_METADATA, (1,))] if has_partitions else []
+    assert kinds(world.report_file.incidents) == kinds(world.outcome.incidents) == expected
+    assert world.output.count("delete /controller") == 2  # a warning, and the last lines
+
+
+def test_offline_partitions_are_an_incident_once_the_wait_runs_out():
+    world = after_restart_of_broker_3(LeaderlessPartition("t", (1, 2)))
+
+    world.run_cli("--broker-ids=3")
+
+    assert world.report_file.incidents == []
+    assert kinds(world.outcome.incidents) == [(Kind.OFFLINE, (1, 2))]
+
+
+def test_partition_that_has_only_just_lost_its_leader_is_no_incident():
+    world = CliWorld(THREE)
+    lagging = BackgroundPartition("t", (1, 2, 3), out_of_sync=(3,))
+
+    def partitions(moment):
+        is_late = moment > world.command_started_at + 55
+        return [lagging, LeaderlessPartition("new", (1, 2))] if is_late else [lagging]
+
+    world.background.at = partitions
+
+    assert world.run_cli(*SHORT_RUN, "--broker-ids=1").exit_code == ExitStatus.REFUSED
+    assert "offline-partitions" in world.ending.message
+    assert world.outcome.incidents == ()
+
+
+def test_crash_is_listed_even_if_something_else_ends_the_run():
+    brokers = (replace(crashing(40.0), crashes_after_s=(40.0,)), HEALTHY_BROKER)
+    signals = (Signal(after_stop=1, delay_s=100),)
+    world = World(Schedule(brokers=brokers, operator=Operator(pause_s=600), signals=signals))
+
+    world.run()
+
+    assert world.ending.code == "interrupted"
+    assert [incident.code for incident in world.outcome.incidents] == ["broker-failed-again"]
+
+
+def test_loss_is_open_before_the_run_ends():
+    world = world_with_replaced_file(FILE_WITHOUT_RETENTION)
+
+    world.run()
+
+    expected = [(Kind.DATA_LOSS, (1,))]
+    assert kinds(world.report_file.incidents) == kinds(world.outcome.incidents) == expected
+
+
+def test_lockout_pages_only_in_a_run_that_has_seen_it():
+    world = CliWorld(replace(THREE, has_clients=True, locked_out=(1,)))
+    lockout = [(Kind.LOCKOUT, (1,))]
+
+    world.run_cli(*SHORT_RUN, "--watch-clients")
+    assert kinds(world.report_file.incidents) == kinds(world.outcome.incidents) == lockout
+
+    world.run_cli(*SHORT_RUN, "--broker-ids=2")
+    assert kinds(world.outcome.incidents) == lockout
+
+    world.run_cli(*SHORT_RUN, "--broker-ids=2", "--check-command=false")
+    assert (world.outcome.incidents, kinds(world.outcome.suspicions)) == ((), lockout)
+
+
+def world_with_broker_left_down():
+    world = CliWorld(replace(THREE, brokers=(NO_START, HEALTHY_BROKER, HEALTHY_BROKER)))
+    assert world.run_cli(*SHORT_RUN, "--broker-ids=1").exit_code == ExitStatus.BROKER_DOWN
+    world.registry.other_run = ""
+    return world
+
+
+def test_later_run_that_waits_for_a_broker_that_was_left_down_has_an_incident():
+    world = world_with_broker_left_down()
+
+    world.run_cli(*SHORT_RUN, "--broker-ids=2")
+
+    assert "--accept-out-of-sync" not in world.ending.text
+    expected = [(Kind.DOWN, (1,))]
+    assert kinds(world.report_file.incidents) == kinds(world.outcome.incidents) == expected
+
+
+@pytest.mark.parametrize("error", [Refused, UsageError])
+@pytest.mark.parametrize("is_back", [False, True])
+def test_refusal_has_an_incident_while_a_broker_that_was_left_down_is_not_back(error, is_back):
+    world = world_with_broker_left_down()
+    if is_back:
+        world.restart_by_hand(1)
+
+    with (
+        pytest.raises(error) as refusal,
+        left_down.adding_to_refusal(world.registry, lambda _node: ("stop", "start")),
+    ):
+        raise error("no")
+
+    assert kinds(refusal.value.incidents) == ([] if is_back else [(Kind.DOWN, (1,))])
