@@ -17,7 +17,7 @@ from typing import Any
 
 import kafka_rolling_restart
 from kafka_rolling_restart.errors import Interrupted
-from kafka_rolling_restart.roll.ending.ending import INTERRUPTED_FINAL_CHECK_S
+from kafka_rolling_restart.roll.ending.final_check import INTERRUPTED_FINAL_CHECK_S
 from tests.simulation.records import RunResult
 from tests.simulation.schedule import Schedule
 from tests.simulation.world import World
@@ -36,6 +36,8 @@ MAIN_LOOP_FILES = frozenset(
         "roll/batch/one_broker.py",
         "roll/batch/tasks.py",
         "roll/ending/ending.py",
+        "roll/ending/final_check.py",
+        "roll/ending/last_resort.py",
         "signals.py",
         "roll/ending/outcome.py",
     )

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.roll.ending import ending
+from kafka_rolling_restart.roll.ending import final_check
 from kafka_rolling_restart.roll.trouble import crashes
 from kafka_rolling_restart.roll.waiting import wait
 from kafka_rolling_restart.rules.replacement import Cause
@@ -114,9 +114,9 @@ def test_tool_that_ignores_a_crash_in_its_final_check_is_caught(registry, monkey
     )
     assert SimulatedRun(schedule).result.exit_code == 5
 
-    find_missing = ending._find_missing
+    find_missing = final_check._find_missing
     monkeypatch.setattr(
-        ending,
+        final_check,
         "_find_missing",
         lambda *arguments: replace(find_missing(*arguments), gone=(), replaced=()),
     )

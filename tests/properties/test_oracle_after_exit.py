@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.roll.ending import ending
+from kafka_rolling_restart.roll.ending import final_check
 from tests.properties.invariants import (
     SimulatedRun,
     fails_only_for_an_allowed_reason,
@@ -40,13 +40,13 @@ def give_up(after_s, broker=HEALTHY_BROKER, task=None):
 
 
 def test_later_crash_does_not_excuse_a_node_that_is_down(monkeypatch):
-    fate = ending._fate
+    fate = final_check._fate
 
     def fate_that_trusts_any_new_process(roll, record, missing, ended_by):
         gone = tuple(node for node in missing.gone if node not in missing.replaced)
         return fate(roll, record, replace(missing, gone=gone), ended_by)
 
-    monkeypatch.setattr(ending, "_fate", fate_that_trusts_any_new_process)
+    monkeypatch.setattr(final_check, "_fate", fate_that_trusts_any_new_process)
     run = SimulatedRun(INTERRUPTED_AFTER_CRASH)
 
     assert run.world.servers[0].last_disrupted_at > run.result.at

@@ -18,7 +18,7 @@ from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.roll.batch.one_broker import restart_one
 from kafka_rolling_restart.roll.batch.tasks import run_pre_stop_tasks
 from kafka_rolling_restart.roll.each_broker import for_each_broker, no_more_threads
-from kafka_rolling_restart.roll.ending.ending import start_blindly
+from kafka_rolling_restart.roll.ending.last_resort import start_blindly
 from kafka_rolling_restart.roll.gate.clearance import Clearance, clear_last, wait_for_clearance
 from kafka_rolling_restart.roll.gate.lock import ensure_lock, renew_lock
 from kafka_rolling_restart.roll.gate.postponement import Postponement

@@ -1,15 +1,10 @@
-"""End a run: check its brokers one last time, and report the outcome.
+"""End a run, whatever has stopped it: collect its incidents, and report each broker's result."""
 
-If an internal error aborted the run, the brokers that it has stopped get a start command first.
-"""
-
-import math
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
 
-from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import (
     BrokerDown,
     EndedEarly,
@@ -22,19 +17,19 @@ from kafka_rolling_restart.errors import (
 )
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.incident import END_THIS_RUN, Incident, Kind, with_summaries
-from kafka_rolling_restart.model.broker import Broker, counted, names, ranges
+from kafka_rolling_restart.model.broker import Broker, names, ranges
 from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
-from kafka_rolling_restart.model.observation import LostBrokers, NodeObservation
-from kafka_rolling_restart.model.progress import Record, State, Step
-from kafka_rolling_restart.model.verdict import Health, Reason
+from kafka_rolling_restart.model.observation import NodeObservation
+from kafka_rolling_restart.model.progress import Step
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.messages import start_option
-from kafka_rolling_restart.roll.ending.outcome import EndedBy, conclude, fate_if_not_back
+from kafka_rolling_restart.roll.ending.final_check import FINAL_CHECK_S, check_and_record
+from kafka_rolling_restart.roll.ending.last_resort import start_stopped
+from kafka_rolling_restart.roll.ending.outcome import EndedBy, conclude
 from kafka_rolling_restart.roll.losses.leave_stopped import store_losses
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA, data_loss_error
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.trouble import replication
-from kafka_rolling_restart.roll.trouble.crashes import report_at_end
 from kafka_rolling_restart.roll.trouble.stall_messages import STALLED
 from kafka_rolling_restart.roll.verify import open_checks
 from kafka_rolling_restart.roll.verify.changes import connection_options
@@ -43,16 +38,9 @@ from kafka_rolling_restart.roll.waiting import lockouts
 from kafka_rolling_restart.rules.liveness import has_outlived_session, is_unreadable_member
 from kafka_rolling_restart.text import describe
 
-FINAL_CHECK_S = 10.0  # time limit for the final check of the restarted brokers
-# The same limit after Ctrl-C. It is shorter because the user is waiting, but must allow for a slow
-# link to the cluster.
-INTERRUPTED_FINAL_CHECK_S = 3.0
-# After Ctrl-C, the time limit for the check before that one, of the brokers that are not back.
+# After Ctrl-C, the time limit for the check of the brokers that are not back.
 INTERRUPTED_RECHECK_S = 1.5
-MAX_HOSTS_IN_FINAL_CHECK = 20  # each needs an SSH login, and a thousand would take too long
 MAX_ABSENT_NODES_LISTED = 5  # more warnings would push the last lines off the screen
-LAST_RESORT_S = 15.0  # between two start commands after an internal error
-LAST_RESORT_STARTS = 3
 OF_RUNNING_BROKERS = (Kind.LOCKOUT, Kind.ISOLATED, Kind.NO_METADATA)
 
 
@@ -68,7 +56,7 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
         ended_by = error
     except BaseException as error:  # whatever it is, a broker may be down
         roll.report.traceback(error)
-        text = f"an internal error aborted the run: {describe(error)}; {_start_stopped(roll)}"
+        text = f"an internal error aborted the run: {describe(error)}; {start_stopped(roll)}"
         ended_by = ProgramBug(text, code="defect", node_ids=[node.id for node in roll.restarting])
     try:
         if isinstance(ended_by, (BrokerDown, Interrupted)):
@@ -81,7 +69,7 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
             roll.set_incidents("superseded error", ended_by.incidents)
         store_losses(roll)
         ended_by = data_loss_error(roll, list(roll.data_losses))
-    final = _check_at_end(roll, ended_by)
+    final = check_and_record(roll, ended_by)
     try:  # after the final check, because a broker that is down again needs its guard
         if not final.may_be_down and not isinstance(ended_by, (BrokerDown, Interrupted)):
             _dismiss_remaining_guards(roll, final)
@@ -381,217 +369,3 @@ def _updated_error(
         code = "broker-down"
     node_ids = [node.id for node in (*back, *exited, *starting)]
     return BrokerDown(". ".join(sentences), code=code, node_ids=node_ids, parts=parts)
-
-
-def _check_at_end(roll: Roll, ended_by: EndedBy) -> FinalState:
-    """Return what became of each broker. They are checked once more, unless the last wait has just
-    seen that all are healthy."""
-    time_limit = INTERRUPTED_FINAL_CHECK_S if isinstance(ended_by, Interrupted) else FINAL_CHECK_S
-    try:
-        missing = _find_missing(roll, time_limit) if ended_by is not None else LostBrokers()
-    except Exception as error:  # the run still says what ended it, and which broker is down
-        roll.report.traceback(error)
-        missing = LostBrokers(unseen=tuple(roll.done))
-    for broker in (*missing.gone, *missing.stopping):
-        if broker not in roll.done:  # its stop seemed to do nothing, so nobody has started it
-            roll.add_to_plan(broker)
-            roll.update_record(broker, state=State.RESTARTING)
-    if any(reason.code == "restart-in-progress" for reason in roll.progress.reasons):
-        # the cluster was not checked since the last stop
-        roll.update_progress(health=None, reasons=())
-    records = roll.progress.records
-    fates = {record.broker: _fate(roll, record, missing, ended_by) for record in records}
-    why_again = {record.broker: record.why_again for record in records if record.why_again}
-    final = FinalState(fates, tuple(roll.progress.left), roll.touched, missing.replaced, why_again)
-    _mark_unhealthy(roll, final.may_be_down)
-    gone = final.having(Fate.GONE_AGAIN, Fate.REFUSES, Fate.REPLACED)
-    for broker in gone:
-        state = State.RESTARTED if final.fates[broker] is Fate.REPLACED else State.DOWN
-        problems = filter(None, [roll.record(broker).problem, "went down again after its restart"])
-        roll.update_record(broker, state=state, problem="; ".join(problems))
-    if not isinstance(ended_by, Interrupted):
-        _report_log_errors(roll, gone)
-    try:
-        report_at_end(roll, final)
-    except Exception as error:  # the run still says what ended it
-        roll.report.traceback(error)
-    return final
-
-
-def _fate(roll: Roll, record: Record, missing: LostBrokers, ended_by: EndedBy) -> Fate:
-    broker = record.broker
-    if loss := roll.data_losses.get(broker):
-        return Fate.MUST_STOP if loss.stop_failure else Fate.LEFT_STOPPED
-    if record.is_stopped:
-        return fate_if_not_back(record, roll.restarts.get(broker.id), ended_by)
-    if broker in missing.stopping:
-        return Fate.STOPPED_BY_OTHERS
-    if broker in missing.gone:
-        return _fate_if_gone(broker, missing)
-    # If the cluster was healthy after this restart, a new process does not mean that it is down.
-    is_unhealthy = roll.progress.health is Health.UNHEALTHY and record.recovered_at is None
-    if broker in missing.replaced and is_unhealthy:
-        return Fate.REPLACED
-    if broker in missing.unseen:
-        # If the cluster recovered from this restart, and the run went on to another one, probably
-        # only our network is down.
-        is_probably_up = _recovered_before_another_restart(roll, record)
-        if not is_probably_up or broker.id in roll.watch.absent:
-            return Fate.UNKNOWN
-    if record.state is State.PENDING:
-        return Fate.PENDING
-    if record.state is State.SKIPPED:
-        return Fate.SKIPPED
-    return Fate.RESTARTED
-
-
-def _fate_if_gone(broker: Broker, missing: LostBrokers) -> Fate:
-    if broker in missing.replaced:
-        return Fate.REPLACED
-    if broker in missing.members:
-        return Fate.REFUSES
-    return Fate.GONE_AGAIN
-
-
-def _recovered_before_another_restart(roll: Roll, record: Record) -> bool:
-    healthy_at = record.recovered_at or math.inf
-    others = roll.progress.having(State.RESTARTED)
-    return any((other.recovered_at or math.inf) > healthy_at for other in others)
-
-
-def _report_log_errors(roll: Roll, gone: Sequence[Broker]) -> None:
-    """Report the last log errors of brokers that were back and went down again. Takes a few seconds
-    at most."""
-    now = roll.clock.now()
-    calls = {}
-    for broker in gone[:MAX_HOSTS_IN_FINAL_CHECK]:
-        since_stop_s = now - (roll.record(broker).stopped_at or now)
-        calls[broker] = partial(roll.hosts[broker.id].last_log_errors, since_stop_s)
-    for broker, errors in roll.clock.in_parallel(calls).items():
-        roll.hosts[broker.id].close()
-        if errors:
-            roll.update_record(broker, problem=errors.appended_to(roll.record(broker).problem))
-            text = f"went down again.{errors}"
-            roll.report.warn(text, roll.label(broker), code="broker-failed-again")
-
-
-def _find_missing(roll: Roll, time_limit: float) -> LostBrokers:
-    """Check the brokers that got a stop command and are not known to be down. Also check the other
-    nodes on the same hosts, which that command may have stopped too.
-
-    Where the metrics cannot show a controlled shutdown, query the host instead, but only for the
-    last `MAX_HOSTS_IN_FINAL_CHECK` nodes.
-    """
-    records = roll.progress.having(State.RESTARTED, State.PENDING)
-    brokers = [record.broker for record in records if record.stopped_at is not None]
-    unfinished = [broker for broker in roll.done if broker.id in roll.restarts]
-    others = roll.other_nodes_on_same_hosts([*roll.restarting, *unfinished])
-    others = [node for node in others if node not in brokers]
-    brokers += others
-    without_process_metrics = [
-        broker for broker in brokers if not roll.watch.metrics_of(broker).shows_process
-    ]
-    hosts = {
-        broker.id: roll.hosts[broker.id]
-        for broker in without_process_metrics[-MAX_HOSTS_IN_FINAL_CHECK:]
-    }
-    recheck_s = FINAL_CHECK_S - INTERRUPTED_FINAL_CHECK_S
-    if roll.restarts:  # after a second signal, the user is waiting for the start commands
-        recheck_s = min(recheck_s, time_limit)
-    until = roll.clock.now() + recheck_s
-    try:
-        checks = {broker_id: host.find_process for broker_id, host in hosts.items()}
-        missing = roll.watch.missing(brokers, time_limit, checks)
-        # KRaft may fence a running broker for a few seconds, so check again
-        while missing.gone and (remaining_s := until - roll.clock.now() - 1.0) > 0:
-            roll.clock.sleep(1.0)
-            limit = min(remaining_s, INTERRUPTED_FINAL_CHECK_S)
-            again = roll.watch.missing(missing.gone, limit, checks)
-            missing = replace(
-                missing,
-                gone=(*again.gone, *again.unseen),
-                members=again.members,
-                stopping=(*missing.stopping, *again.stopping),
-                replaced=tuple(dict.fromkeys([*missing.replaced, *again.replaced])),
-            )
-        members = set(missing.survivors)
-        gone = tuple(broker for broker in missing.gone if broker not in members)
-        unseen = tuple(broker for broker in missing.unseen if broker not in members.union(others))
-        return replace(missing, gone=gone, unseen=unseen)
-    finally:
-        for host in hosts.values():
-            host.close()
-
-
-def _mark_unhealthy(roll: Roll, brokers: Sequence[Broker]) -> None:
-    """Mark the cluster as unhealthy in all reports if there are ``brokers`` that may be down."""
-    reasons = tuple(
-        Reason(
-            f"away {broker.id}",
-            f"{broker} was stopped by this run, and may be DOWN",
-            code="broker-down",
-        )
-        for broker in brokers
-    )
-    if reasons:
-        roll.update_progress(health=Health.UNHEALTHY, reasons=reasons, healthy=0)
-
-
-def _start_stopped(roll: Roll) -> str:
-    """Start the brokers that this run has stopped: an internal error must not keep them down.
-    Return the result and what to do, for the last message."""
-    if not roll.restarting:
-        return "no broker was stopped at the time"
-    works = {broker: partial(start_blindly, roll, broker) for broker in roll.restarting}
-    try:
-        if len(works) > 1:
-            return "; ".join(result() for result in roll.clock.concurrently(works).values())
-    except RuntimeError:  # no more threads: then one after the other
-        pass
-    return "; ".join(work() for work in works.values())
-
-
-def start_blindly(roll: Roll, broker: Broker) -> str:
-    """Send the start command until the broker is back, or until it was sent after the old process
-    had exited: before that, a start does nothing. Return the result.
-
-    Nothing is sent if no stop was sent, nor while the last start command runs.
-    """
-    restart, host = roll.restarts.get(broker.id), roll.hosts[broker.id]
-    if restart is None or not restart.commands.has_begun:
-        return f"{broker} was not sent a stop command"
-    until = roll.clock.now() + roll.rule.limit
-    count = 0
-    result = "nothing was sent"
-    while not restart.is_back_by_now() and not restart.is_cancelled:
-        was_gone = restart.observer.process.observe_old().is_absent
-        is_over = roll.clock.now() >= until
-        result, has_worked = _send_start(host, roll.clock, until)
-        count += 1
-        text = f"internal error: start attempt {count}: {result}"
-        roll.report.warn(text, roll.label(broker), code="defect")
-        is_enough = (was_gone and has_worked) or (is_over and count >= LAST_RESORT_STARTS)
-        if is_enough or roll.signals.signal_came_too_late:
-            break
-    return (
-        f"{broker} may be DOWN. This run sent its start command {counted(count, 'time')}; the "
-        f"last attempt: {result}. Check whether it is running on the host. If not, run the "
-        "command below"
-    )
-
-
-def _send_start(host: Host, clock: Clock, until: float) -> tuple[str, bool]:
-    """Send the start command, and wait `LAST_RESORT_S`; if it still runs, wait for its end until
-    ``until`` (monotonic s). Return the result, and whether the command has succeeded."""
-    try:
-        command = host.start(max(until - clock.now(), LAST_RESORT_S))
-        clock.sleep(LAST_RESORT_S)
-        while not command.ended and clock.now() < until:
-            clock.sleep(1.0)
-        if not command.ended:
-            return "the start command has not finished", False
-        result = command.result()
-        return str(result), result.status == 0
-    except Exception as error:  # it is reported in the last message
-        clock.sleep(LAST_RESORT_S)  # also pause after an immediate failure
-        return str(error), False
