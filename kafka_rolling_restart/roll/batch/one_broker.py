@@ -2,6 +2,7 @@
 
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import NoReturn
 
 from kafka_rolling_restart.errors import (
     BrokerDown,
@@ -101,27 +102,63 @@ class ReasonToEnd:
 def _stop_and_start(
     roll: Roll, clearance: Clearance, restart: BrokerRestart, rejoin: RejoinCheck
 ) -> None:
+    """Take a broker through its four phases: the stop, the post-stop tasks, the start, and its
+    return. A problem in one of them ends the run only once the broker is back."""
     broker = restart.broker
     # post-stop tasks do not run if the broker was not seen to stop
-    to_end = _stop(roll, clearance, restart) or _run_tasks_while_stopped(roll, broker, rejoin)
-    # whatever becomes of the start, tasks that completed are not repeated
-    is_complete = roll.tasks.any and not (to_end or roll.tasks.post_start)
-    if is_complete and roll.tasks.post_stop:
-        is_complete = not _runs_already(roll, restart)
+    before_start = _stop(roll, clearance, restart) or _run_tasks_while_stopped(roll, broker, rejoin)
+    needs_only_start = _needs_only_start(roll, restart, before_start)
     restart.raise_if_cancelled()  # its host may have started it after --reboot
-    roll.update_record(broker, complete=is_complete)
+    roll.update_record(broker, complete=needs_only_start)
+
     roll.enter_for(Step.STARTING, broker)
     jvm = _start_after_tasks(roll, restart, rejoin)
     back_at = roll.clock.now()
-    if to_end and jvm.life == restart.before.jvm.life:  # nothing proves that it was restarted
-        roll.update_record(broker, state=State.PENDING)
-        error = EndedEarly(to_end.text, code=to_end.code)
-        start_those_stopped_instead(roll, restart, error)
-        raise error
-    to_end = to_end or _started_by_others(roll, restart)
-    is_complete = not roll.tasks.post_start and not (to_end and roll.tasks.post_stop)
+    if before_start and jvm.life == restart.before.jvm.life:
+        _raise_not_restarted(roll, restart, before_start)
+
+    while_stopped = before_start or _started_by_others(roll, restart)
+    to_end = _record_return(roll, restart, rejoin, jvm, back_at, while_stopped)
+    start_those_stopped_as_well(roll, restart, roll.rule.limit)
+    rejoin.raise_if_left_stopped()
+    if to_end:
+        raise EndedEarly(to_end.text, code=to_end.code)
+
+
+def _needs_only_start(roll: Roll, restart: BrokerRestart, problem: ReasonToEnd | None) -> bool:
+    """Return whether all tasks of a stopped broker have completed. The resume command then leaves
+    it out, whatever becomes of its start. Without any tasks, that command keeps the broker, because
+    --started-before skips it once it runs."""
+    if not roll.tasks.any or roll.tasks.post_start or problem:
+        return False
+    may_have_run_during_tasks = bool(roll.tasks.post_stop) and _runs_already(roll, restart)
+    return not may_have_run_during_tasks
+
+
+def _raise_not_restarted(roll: Roll, restart: BrokerRestart, problem: ReasonToEnd) -> NoReturn:
+    """End the run for a broker that still has its old process."""
+    roll.update_record(restart.broker, state=State.PENDING)
+    error = EndedEarly(problem.text, code=problem.code)
+    start_those_stopped_instead(roll, restart, error)
+    raise error
+
+
+def _record_return(
+    roll: Roll,
+    restart: BrokerRestart,
+    rejoin: RejoinCheck,
+    jvm: Jvm,
+    back_at: float,
+    problem: ReasonToEnd | None,
+) -> ReasonToEnd | None:
+    """Record that a broker is back. It is complete unless post-start tasks remain, or the
+    ``problem`` while it was stopped means that its post-stop tasks must be repeated. Return why the
+    run must end, if it must."""
+    broker = restart.broker
+    must_repeat_tasks = bool(problem and roll.tasks.post_stop)
+    has_work_left = must_repeat_tasks or bool(roll.tasks.post_start)
     no_metrics = _missing_metrics(roll, restart)  # always called, because it records the outage
-    to_end = to_end or no_metrics
+    to_end = problem or no_metrics
     with rejoin.coming_back(jvm):
         process = restart.host.find_process()
         roll.new_processes.on_host[broker.id] = process
@@ -130,14 +167,11 @@ def _stop_and_start(
             jvm,
             back_at,
             new_version=process.version,
-            complete=is_complete,
+            complete=not has_work_left,
             problem=to_end.brief if to_end else "",
         )
         _report_back(roll, broker)
-    start_those_stopped_as_well(roll, restart, roll.rule.limit)
-    rejoin.raise_if_left_stopped()
-    if to_end:
-        raise EndedEarly(to_end.text, code=to_end.code)
+    return to_end
 
 
 def _stop(roll: Roll, clearance: Clearance, restart: BrokerRestart) -> ReasonToEnd | None:
