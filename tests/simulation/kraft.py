@@ -20,14 +20,12 @@ from kafka_rolling_restart.registry.base import Address, OffsetSource, joined
 from kafka_rolling_restart.registry.kafka.client import (
     KafkaClient,
     KafkaUnavailable,
-    Metadata,
     Minimums,
     Nodes,
     Reassignment,
-    outside_isr,
     require_brokers,
-    without_followers,
 )
+from kafka_rolling_restart.registry.kafka.metadata import Metadata, outside_isr, without_followers
 from kafka_rolling_restart.registry.kraft import Kraft
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.simulation.background_load import RECORD_SIZE, RECORDS_PER_S, BackgroundPartition

@@ -27,13 +27,13 @@ from kafka_rolling_restart.registry.group_lock import GroupLock
 from kafka_rolling_restart.registry.kafka.client import (
     KafkaClient,
     KafkaUnavailable,
-    Metadata,
     Minimums,
     Reassignment,
     first_response,
 )
 from kafka_rolling_restart.registry.kafka.first_metadata import FirstMetadata
 from kafka_rolling_restart.registry.kafka.lag import measure_lag
+from kafka_rolling_restart.registry.kafka.metadata import Metadata
 
 LOG = logging.getLogger(__name__)
 V = TypeVar("V")

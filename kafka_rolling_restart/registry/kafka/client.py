@@ -7,11 +7,11 @@ name lookup, connecting, TLS, authentication and response.
 """
 
 import logging
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 from itertools import pairwise
 from typing import Any, NamedTuple, TypeVar
@@ -36,11 +36,9 @@ from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.cluster_state import (
-    Leadership,
     Partition,
     Quorum,
     QuorumReplica,
-    Replicas,
     Topic,
 )
 from kafka_rolling_restart.model.membership import ListenerStatus
@@ -49,6 +47,12 @@ from kafka_rolling_restart.parallel import Threads
 from kafka_rolling_restart.registry.base import Address, joined, reason_of
 from kafka_rolling_restart.registry.kafka import configs
 from kafka_rolling_restart.registry.kafka.logins import Logins, NoCredentials, SessionError
+from kafka_rolling_restart.registry.kafka.metadata import (
+    Metadata,
+    parse_metadata,
+    parse_placement,
+    what_is_unknown,
+)
 from kafka_rolling_restart.registry.kafka.permissions import (
     TOPIC_DENIED,
     any_topic,
@@ -58,7 +62,6 @@ from kafka_rolling_restart.registry.kafka.permissions import (
 from kafka_rolling_restart.registry.kafka.pool import Pool
 from kafka_rolling_restart.registry.kafka.session import (
     DENIED,
-    INTERNAL_TOPIC,
     Session,
     error_name,
 )
@@ -102,29 +105,6 @@ class Nodes:
     brokers: Mapping[int, Broker]  # by id
     # registered, but getting no requests; None before Kafka 4.0, which does not list them
     fenced: frozenset[int] | None
-
-
-@dataclass(frozen=True)
-class Metadata:
-    """What one broker knows of all partitions that we may describe."""
-
-    partitions: int = 0  # how many there are
-    under_replicated: tuple[Partition, ...] = ()
-    offline: tuple[Partition, ...] = ()  # without a usable leader
-    unknown: str = ""  # which topics could not be read, and why
-    controller: int = -1  # the id of the active controller; in KRaft, that of any broker
-    topics: tuple[Topic, ...] = ()  # the placement, if it was requested
-    # the partitions that the ``preferred`` brokers should lead, but others do
-    led_by_others: tuple[Partition, ...] = ()
-    release: str = ""  # the broker's version of Kafka
-    coordinators: frozenset[int] = frozenset()  # the brokers that coordinate consumer groups
-    # for each of the ``preferred`` brokers that is the preferred leader of any partition
-    leadership: Mapping[int, Leadership] = field(default_factory=dict)
-    # the brokers that have offline replicas, and that the response does not list as running
-    unlisted: frozenset[int] = frozenset()
-    outside_isr: frozenset[int] = frozenset()  # see `ClusterState`
-    without_followers: frozenset[int] = frozenset()  # see `ClusterState`
-    with_replicas: frozenset[int] = frozenset()  # the brokers to which a partition is assigned
 
 
 class Reassignment(NamedTuple):
@@ -294,45 +274,7 @@ class KafkaClient:
             request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
             answer = session.ask(request, lowest=1)
             require_brokers(address, answer.brokers)
-            under_replicated, offline, led_by_others = [], [], []
-            coordinators = set()
-            with_replicas = set()
-            for topic in answer.topics:
-                for partition in topic.partitions:
-                    with_replicas.update(partition.replica_nodes)
-                    if topic.name == INTERNAL_TOPIC:
-                        coordinators.add(partition.leader_id)
-                    if len(partition.isr_nodes) < len(partition.replica_nodes):
-                        under_replicated.append(_partition(topic.name, partition))
-                    if partition.error_code or partition.leader_id < 0:
-                        offline.append(_partition(topic.name, partition))
-                    elif (
-                        partition.replica_nodes[0] in preferred
-                        and partition.replica_nodes[0] != partition.leader_id
-                    ):
-                        led_by_others.append(_partition(topic.name, partition))
-            with_offline_replicas = frozenset(
-                broker_id
-                for partition in (*under_replicated, *offline)
-                for broker_id in partition.offline_replicas
-            )
-            placed = answer.topics if with_placement else ()
-            return Metadata(
-                partitions=sum(len(topic.partitions) for topic in answer.topics),
-                under_replicated=tuple(under_replicated),
-                offline=tuple(offline),
-                unknown=_what_is_unknown(answer),
-                controller=answer.controller_id,
-                topics=tuple(_placed(topic) for topic in placed if topic.partitions),
-                led_by_others=tuple(led_by_others),
-                release=session.release,
-                coordinators=frozenset(coordinators),
-                leadership=_leadership(answer.topics, preferred) if preferred else {},
-                unlisted=with_offline_replicas - {broker.node_id for broker in answer.brokers},
-                outside_isr=outside_isr(answer.topics, [*under_replicated, *offline]),
-                without_followers=without_followers(answer.topics, under_replicated),
-                with_replicas=frozenset(with_replicas),
-            )
+            return parse_metadata(answer, session.release, with_placement, preferred)
 
     def replicas(
         self, address: Address, topics: Collection[str], timeout: float
@@ -350,9 +292,9 @@ class KafkaClient:
             answer = session.ask(request, lowest=4 if may_name else 1)
             require_brokers(address, answer.brokers)
             answer.topics = [topic for topic in answer.topics if topic.name in names]
-            if unknown := _what_is_unknown(answer):
+            if unknown := what_is_unknown(answer):
                 raise SessionError(unknown)
-            return tuple(_placed(topic) for topic in answer.topics if topic.partitions)
+            return tuple(parse_placement(topic) for topic in answer.topics if topic.partitions)
 
     def log_offsets(
         self,
@@ -625,83 +567,6 @@ def _replica(state: Any, leader: Any) -> QuorumReplica:
     elif state.last_caught_up_timestamp >= 0:
         behind = max(behind_ms, 0) / 1000
     return QuorumReplica(state.replica_id, behind, state.log_end_offset)
-
-
-def _partition(topic: str, state: Any) -> Partition:
-    leader = None if state.leader_id < 0 else state.leader_id
-    return Partition(
-        topic=topic,
-        number=state.partition_index,
-        replicas=tuple(state.replica_nodes),
-        isr=tuple(state.isr_nodes),
-        leader=leader,
-        offline_replicas=tuple(state.offline_replicas),
-    )
-
-
-def outside_isr(topics: Sequence[Any], lagging: Sequence[Partition]) -> frozenset[int]:
-    """Return the brokers that the ``lagging`` partitions wait for, and that are an in-sync follower
-    of none. Leading proves nothing: a broken broker also leads its share of each new topic."""
-    ids = {
-        broker_id
-        for partition in lagging
-        for broker_id in partition.replicas
-        if broker_id not in partition.isr or partition.leader is None
-    }
-    for topic in topics:
-        if not ids:
-            break
-        for partition in topic.partitions:
-            if partition.leader_id >= 0:  # an offline partition keeps its last ISR
-                ids -= set(partition.isr_nodes) - {partition.leader_id}
-    return frozenset(ids)
-
-
-def without_followers(topics: Sequence[Any], lagging: Sequence[Partition]) -> frozenset[int]:
-    """Return the leaders of the ``lagging`` partitions that have no in-sync follower on any
-    partition that they lead."""
-    ids = {partition.leader for partition in lagging if partition.leader is not None}
-    for topic in topics:
-        if not ids:
-            break
-        for partition in topic.partitions:
-            if len(partition.isr_nodes) > 1:
-                ids.discard(partition.leader_id)
-    return frozenset(ids)
-
-
-def _what_is_unknown(answer: Any) -> str:
-    unknown = [f"all topics: Kafka error {answer.error_code}"] if answer.error_code else []
-    for topic in answer.topics:
-        if topic.error_code == 29:  # TOPIC_AUTHORIZATION_FAILED
-            unknown.append(f"topic {topic.name}: no Describe permission")
-        elif topic.error_code not in (0, 3, 5):  # 3 and 5: the topic is being deleted or created
-            unknown.append(f"topic {topic.name}: Kafka error {topic.error_code}")
-    return some("; ", unknown, "topics")
-
-
-def _leadership(topics: Sequence[Any], brokers: Collection[int]) -> dict[int, Leadership]:
-    preferred = Counter[int]()
-    led = Counter[int]()
-    for topic in topics:
-        for partition in topic.partitions:
-            if not partition.replica_nodes:  # an offline partition may list none
-                continue
-            preferred_leader = partition.replica_nodes[0]
-            preferred[preferred_leader] += 1
-            if preferred_leader == partition.leader_id:
-                led[preferred_leader] += 1
-    return {node: Leadership(preferred[node], led[node]) for node in brokers if preferred[node]}
-
-
-def _placed(topic: Any) -> Topic:
-    """Return where the partitions of a topic are. A replica on a stopped broker is not in sync,
-    although Kafka keeps the last replica in the ISR."""
-    partitions = []
-    for partition in sorted(topic.partitions, key=lambda partition: partition.partition_index):
-        in_sync = set(partition.isr_nodes).difference(partition.offline_replicas)
-        partitions.append(Replicas(tuple(sorted(partition.replica_nodes)), tuple(sorted(in_sync))))
-    return Topic(topic.name, tuple(partitions), id=str(topic.topic_id or ""))
 
 
 def first_response(

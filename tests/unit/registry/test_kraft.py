@@ -13,7 +13,8 @@ from kafka_rolling_restart.model.cluster_state import Partition, Replicas, Topic
 from kafka_rolling_restart.model.membership import ListenerStatus, Presence
 from kafka_rolling_restart.model.offline_replicas import find_offline_replicas
 from kafka_rolling_restart.registry.base import Address, joined
-from kafka_rolling_restart.registry.kafka.client import KafkaClient, Metadata, Reassignment
+from kafka_rolling_restart.registry.kafka.client import KafkaClient, Reassignment
+from kafka_rolling_restart.registry.kafka.metadata import Metadata
 from kafka_rolling_restart.registry.kraft import CATCH_UP_S, Kraft
 from kafka_rolling_restart.registry.migration import Modes
 from kafka_rolling_restart.roll.plan import choose_nodes
