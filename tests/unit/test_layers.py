@@ -139,13 +139,22 @@ def test_no_modules_import_each_other():
     require_no_cycle(sources)
 
 
-def test_gate_does_not_import_batch():
-    """roll/gate decides whether a stop is safe, and must not depend on the code that stops."""
-    gate_files = [name for name in imports_by_file() if name.startswith("roll/gate/")]
-    assert gate_files
+# The directories of roll/, from top to bottom. "" stands for the modules beside them. The gate
+# decides whether a stop is safe, and so must not depend on the code that stops.
+ROLL_LAYERS = ["preflight", "batch", "gate", "ending", "waiting", "verify", "losses", "trouble", ""]
 
-    for name in gate_files:
-        assert [module for module in imports_by_file()[name] if ".roll.batch" in module] == []
+
+def test_imports_in_roll_point_only_to_lower_directories():
+    directories = set()
+    for name, modules in imports_by_file().items():
+        if not name.startswith("roll/"):
+            continue
+        directory = name.removeprefix("roll/").rpartition("/")[0]
+        directories.add(directory)
+        higher = ROLL_LAYERS[: ROLL_LAYERS.index(directory)]
+        prefixes = tuple(f"{PACKAGE.name}.roll.{other}." for other in higher)
+        assert [module for module in modules if f"{module}.".startswith(prefixes)] == [], name
+    assert directories == set(ROLL_LAYERS)
 
 
 @pytest.mark.parametrize("source", ["from p import a", "if TYPE_CHECKING:\n    from p.a import A"])
