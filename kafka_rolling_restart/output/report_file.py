@@ -1,7 +1,7 @@
 """Write --report, the state of the run as JSON.
 
 The file is replaced atomically, so it is valid even after kill -9. Its schema is
-../report.schema.json. A change that existing readers would not understand needs a new `VERSION`.
+../report.schema.json. Fields may be added, but never removed or given another meaning.
 """
 
 import json
