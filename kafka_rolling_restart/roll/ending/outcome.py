@@ -206,13 +206,19 @@ def _down(
     steps = []
     for broker in brokers:
         fate = final.fates[broker]
-        text = advice or (CHECK_STATUS if ADVICE[fate].shows_status else FIX_AND_START)
+        text = advice or _advice_without_details(fate)
         steps.append(_step_for(str(broker), text, _command(hosts[broker.id], fate)))
     subject = names(brokers) or "another Kafka node"
     if not brokers:
         steps.append(_step_for(subject, advice or "Follow the advice in the run's last message"))
     ids = tuple(broker.id for broker in brokers)
     return Incident(Kind.DOWN, code, summary or f"{subject} may be DOWN", ids, tuple(steps))
+
+
+def _advice_without_details(fate: Fate) -> str:
+    if fate in (Fate.EXITING, Fate.IN_TASKS):  # a start must wait for something on the host
+        return ADVICE[fate].step
+    return CHECK_STATUS if ADVICE[fate].shows_status else FIX_AND_START
 
 
 def _step_for(subject: str, advice: str, command: str = "") -> Instruction:
@@ -267,7 +273,7 @@ def _outcome_if_all_up(
         return Outcome(status, f"{ended_by}{state or '. No broker is left to restart'}", code)
     commands = (resume([broker.id for broker in final.incomplete]),)
     if has_steps:
-        when = "In the next window, and only after that" if code == "window-over" else "Only then"
+        when = "After these steps" + (", and in the next window" if code == "window-over" else "")
         step = f"{when}, resume the roll with the command below{_describe_repeats(final, 'It')}"
         return Outcome(status, f"{ended_by}{state}", code, commands, resume_step=step)
     when = "In the next window" if code == "window-over" else "To restart the remaining brokers"

@@ -266,3 +266,12 @@ def test_final_message_lists_every_possibly_down_broker_and_no_command(state) ->
 )
 def test_final_message_lists_the_remaining_brokers(ended_by, state, expected_text) -> None:
     assert expected_text in outcome_of(ended_by, state).line
+
+
+def test_step_for_a_broker_of_a_batch_waits_for_its_old_process_to_exit() -> None:
+    error = BrokerDown("both may be DOWN", node_ids=[1, 2])
+
+    exiting, stopped = outcome_of(error, final_state(exiting=[1], stopped=[2])).steps
+
+    assert ("until it has exited" in exiting.text, exiting.command) == (True, "start n1")
+    assert ("until it has exited" in stopped.text, stopped.command) == (False, "start n2")
