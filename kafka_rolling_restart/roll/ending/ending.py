@@ -1,4 +1,4 @@
-"""End a run, whatever has stopped it: collect its incidents, and report each broker's result."""
+"""Handle whatever has stopped a run: collect its incidents, and report each broker's result."""
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress

@@ -1,4 +1,4 @@
-"""Keep a line that is lost from a broker's properties file from deleting data.
+"""Refuse a restart that would delete data because the properties file has lost a line.
 
 `rules/hazards.py` finds such a line. A roll looks for it at four moments:
 

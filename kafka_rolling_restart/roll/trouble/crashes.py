@@ -1,5 +1,7 @@
-"""Find the restarted nodes that have crashed since. A supervisor that starts them again hides that
-from the health checks, and the roll would take the cause to every node.
+"""Find the brokers and controllers that have crashed after their restart.
+
+A supervisor that starts them again hides that from the health checks, and the roll would take the
+cause to every node.
 
 A node cannot get a new process without closing its listener for some seconds. So a thread pings the
 restarted nodes throughout the roll, and the hosts of those that were away show whether the process
