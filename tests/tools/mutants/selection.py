@@ -57,6 +57,7 @@ PROPERTY_TESTS = tuple(f"tests/properties/test_{name}.py" for name in PROPERTIES
 CRITICAL_TESTS = (
     *(f"tests/unit/{name}" for name in ("rules", "roll", "restart", "cluster")),
     "tests/unit/cli/test_health_command.py",
+    "tests/unit/registry/test_empty_metadata.py",
     "tests/unit/registry/test_kraft.py",
     "tests/unit/test_main.py",
     "tests/unit/test_readme_claims.py",

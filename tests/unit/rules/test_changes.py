@@ -769,3 +769,20 @@ def test_server_in_another_domain_is_another_server(old, new, is_risky):
     running = running_settings({"zookeeper.connect": old})
 
     assert compare(running, next_settings({"zookeeper.connect": new}))[0].is_risky is is_risky
+
+
+def test_other_port_is_another_ensemble_if_tls_was_already_on():
+    running = running_settings({"zookeeper.connect": "zk1:2281", ENSEMBLE_TLS: "true"})
+    after = next_settings({"zookeeper.connect": "zk1:2282", ENSEMBLE_TLS: "true"})
+
+    (change,) = compare(running, after)
+
+    assert change.is_risky
+
+
+def test_first_ensemble_of_a_node_is_not_a_move():
+    running = running_settings({"zookeeper.connect": ""})
+
+    (change,) = compare(running, next_settings({"zookeeper.connect": "zk1:2181"}))
+
+    assert not change.is_risky

@@ -4,7 +4,11 @@ import pytest
 
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.rules.health import judge_cluster
-from kafka_rolling_restart.rules.replication import find_isolated_brokers, find_outside_isr
+from kafka_rolling_restart.rules.replication import (
+    describe_without_metadata,
+    find_isolated_brokers,
+    find_outside_isr,
+)
 
 RUNNING = {1, 2, 3}
 
@@ -96,3 +100,9 @@ def test_unstable_broker_is_not_to_be_accepted_while_it_is_in_no_isr(outside_isr
     (reason,) = judge_cluster({}, {}, state)
 
     assert ("--accept-out-of-sync" in reason.text) is not bool(outside_isr)
+
+
+def test_state_that_could_not_be_read_blames_no_broker_for_missing_metadata():
+    state = ClusterState(0, 0, without_metadata=frozenset([2]), unknown="timed out")
+
+    assert describe_without_metadata(state) is None
