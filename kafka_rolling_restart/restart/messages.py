@@ -249,8 +249,5 @@ def _what_to_do(context: FailureContext, start: Command) -> str:
             "Check its log. Its unit is still active, so starting it has no effect: stop the unit"
         )
     if start.has_failed:
-        return (
-            f"{first}, then run the command from its last [start-failed] line above. The command "
-            "below may show more detail"
-        )
+        return f"{first}. The command below may show more detail"
     return f"{first}, then run the command below"

@@ -19,6 +19,7 @@ from kafka_rolling_restart.model.broker import Broker, count_by_kind, names
 from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Record, Step
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
+from kafka_rolling_restart.restart.messages import start_option
 
 EndedBy = RollingRestartError | Interrupted | None  # None: the run has completed
 
@@ -57,8 +58,7 @@ ADVICE = {
     ),
     Fate.START_FAILED: Advice(
         "{} may be DOWN: the start command failed",
-        "The status command below may show why. Fix this, then run the command from its last "
-        "[start-failed] line above",
+        "Find the cause, and fix it. The status command below may show it",
         shows_status=True,
     ),
     Fate.STARTING: Advice(
@@ -208,6 +208,12 @@ def _down(
         fate = final.fates[broker]
         text = advice or _advice_without_details(fate)
         steps.append(_step_for(str(broker), text, _command(hosts[broker.id], fate)))
+        if fate is Fate.START_FAILED:
+            text = (
+                f"Then start {broker} if it is not running. If {start_option(broker)} is wrong, "
+                "correct it in this command"
+            )
+            steps.append(Instruction(text, hosts[broker.id].start_by_hand))
     subject = names(brokers) or "another Kafka node"
     if not brokers:
         steps.append(_step_for(subject, advice or "Follow the advice in the run's last message"))

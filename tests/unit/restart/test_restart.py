@@ -586,7 +586,7 @@ def test_failed_restart_ends_in_time_and_reports_the_broker_state(
     assert harness.since_stop_s < allowed_s
     # The final message normally suggests running the start command. start_fails suppresses that
     # advice, and must be set exactly when the error says that this command failed.
-    assert harness.restart.status.start_fails is ("[start-failed]" in str(raised.value))
+    assert harness.restart.status.start_fails is ("may show more detail" in str(raised.value))
 
 
 @ONLY_WITH_METRICS

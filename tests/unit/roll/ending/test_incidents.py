@@ -25,7 +25,7 @@ from tests.support.worlds.file_world import (
     was_restarted,
     world_with_replaced_file,
 )
-from tests.support.worlds.schedules import HEALTHY_BROKER
+from tests.support.worlds.schedules import HEALTHY_BROKER, NEVER_STARTS
 
 THREE = Schedule(brokers=(HEALTHY_BROKER,) * 3, has_usable_listener=True)
 SHORT_RUN = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
@@ -123,6 +123,17 @@ def test_each_broker_of_a_batch_that_is_down_has_a_step_with_its_command():
 
     (incident,) = world.outcome.incidents
     assert [step.command for step in incident.steps] == [host.start_by_hand for host in world.hosts]
+
+
+def test_page_about_a_failed_start_has_the_start_command_after_the_status_command():
+    world = World(replace(THREE, brokers=(NEVER_STARTS,) * 3))
+
+    world.run()
+
+    (incident,) = world.outcome.incidents
+    host = world.hosts[incident.broker_ids[0] - 1]
+    assert [step.command for step in incident.steps] == [host.status_by_hand, host.start_by_hand]
+    assert world.ending.commands == (host.status_by_hand,)
 
 
 def test_incident_that_has_ended_is_no_longer_listed():
