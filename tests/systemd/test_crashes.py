@@ -139,8 +139,9 @@ def test_nightly_job_stays_stopped_until_the_recovery_steps_are_followed(fleet):
 
     second_night = run_in_shell(fleet, job)
     assert running_releases(fleet) == ["faulty", "", ""]
-    (emailed_line,) = second_night.output.strip().splitlines()
-    assert FAILED_AGAIN in emailed_line
+    of_run, of_incident = second_night.output.strip().splitlines()  # all that cron emails
+    assert FAILED_AGAIN in of_run
+    assert FAILED_AGAIN in of_incident
 
     # The steps in recovery.rst
     deploy(fleet, "corrected")

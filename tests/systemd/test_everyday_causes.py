@@ -8,7 +8,12 @@ import pytest
 
 from tests.lab.command import ExitCode, environment, run_printed_command
 from tests.lab.daemon import wait_for
-from tests.support.clusters.systemd_runs import STEP_TIMEOUT, launch, temporarily_edited
+from tests.support.clusters.systemd_runs import (
+    STEP_TIMEOUT,
+    launch,
+    run_in_shell,
+    temporarily_edited,
+)
 
 from .fleet import RUN_TIMEOUT, TOPIC
 from .network import on_the_bridge
@@ -95,7 +100,7 @@ def test_failed_disk_is_named_and_its_broker_is_restarted_after_the_repair(fleet
     assert re.search("Broker 2 is running, but .*orders-0.*failed disk", failed.last_message)
 
     system.run(f"chmod 755 {second_disk}")
-    resumed = run_printed_command(failed.commands[-1], environment(fleet.home))
+    resumed = run_in_shell(fleet, failed.commands[-1])
     assert resumed.exit_code == 0, resumed.output
     assert "failed disk" not in roll(fleet, "--dry-run").output
 
