@@ -52,7 +52,8 @@ from kafka_rolling_restart.registry.base import Registry, RunLock
 from kafka_rolling_restart.roll import marker, plan
 from kafka_rolling_restart.roll.batch.batch import restart_batch
 from kafka_rolling_restart.roll.batch.tasks import run_post_start_tasks
-from kafka_rolling_restart.roll.ending.ending import report_how_to_finalise, run_and_conclude
+from kafka_rolling_restart.roll.ending.ending import run_and_conclude
+from kafka_rolling_restart.roll.ending.finalise import report_how_to_finalise
 from kafka_rolling_restart.roll.lease import Lease
 from kafka_rolling_restart.roll.losses.loss_messages import election_command
 from kafka_rolling_restart.roll.losses.recorded_losses import RecordedLosses

@@ -17,22 +17,20 @@ from kafka_rolling_restart.errors import (
 )
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.incident import END_THIS_RUN, Incident, Kind, with_summaries
-from kafka_rolling_restart.model.broker import Broker, names, ranges
+from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
 from kafka_rolling_restart.model.observation import NodeObservation
 from kafka_rolling_restart.model.progress import Step
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
-from kafka_rolling_restart.restart.messages import start_option
 from kafka_rolling_restart.roll.ending.final_check import FINAL_CHECK_S, check_and_record
 from kafka_rolling_restart.roll.ending.last_resort import start_stopped
-from kafka_rolling_restart.roll.ending.outcome import EndedBy, conclude
+from kafka_rolling_restart.roll.ending.outcome import EndedBy, conclude, start_after_failure
 from kafka_rolling_restart.roll.losses.leave_stopped import store_losses
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA, data_loss_error
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.trouble import replication
 from kafka_rolling_restart.roll.trouble.stall_messages import STALLED
 from kafka_rolling_restart.roll.verify import open_checks
-from kafka_rolling_restart.roll.verify.changes import connection_options
 from kafka_rolling_restart.roll.verify.rejoin import RejoinCheck
 from kafka_rolling_restart.roll.waiting import lockouts
 from kafka_rolling_restart.rules.liveness import has_outlived_session, is_unreadable_member
@@ -46,23 +44,10 @@ OF_RUNNING_BROKERS = (Kind.LOCKOUT, Kind.ISOLATED, Kind.NO_METADATA)
 
 def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     """Restart the brokers by ``work``, and judge how that ended, whatever ended it."""
-    ended_by: EndedBy = None
-    try:
-        try:
-            work()
-        finally:
-            roll.signals.ignore_further()  # from here on no signal replaces what ended the run
-    except (RollingRestartError, Interrupted) as error:
-        ended_by = error
-    except BaseException as error:  # whatever it is, a broker may be down
-        roll.report.traceback(error)
-        text = f"an internal error aborted the run: {describe(error)}; {start_stopped(roll)}"
-        ended_by = ProgramBug(text, code="defect", node_ids=[node.id for node in roll.restarting])
-    try:
-        if isinstance(ended_by, (BrokerDown, Interrupted)):
+    ended_by = _run(roll, work)
+    if isinstance(ended_by, (BrokerDown, Interrupted)):
+        with roll.surviving_bugs():
             ended_by = _check_restarting(roll, ended_by)
-    except Exception as error:  # the run still says what ended it
-        roll.report.traceback(error)
     if roll.data_losses:  # nothing is more urgent, and other advice may be to start the broker
         if ended_by is not None and not _is_superseded(roll, ended_by):
             roll.report.warn(with_summaries(ended_by.incidents, str(ended_by)), code=ended_by.code)
@@ -70,19 +55,32 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
         store_losses(roll)
         ended_by = data_loss_error(roll, list(roll.data_losses))
     final = check_and_record(roll, ended_by)
-    try:  # after the final check, because a broker that is down again needs its guard
-        if not final.may_be_down and not isinstance(ended_by, (BrokerDown, Interrupted)):
+    # after the final check, because a broker that is down again needs its guard
+    if not final.may_be_down and not isinstance(ended_by, (BrokerDown, Interrupted)):
+        with roll.surviving_bugs():
             _dismiss_remaining_guards(roll, final)
-    except Exception as error:  # the run still says what ended it
-        roll.report.traceback(error)
     incidents = _lasting_incidents(roll, ended_by, final)
     suspicions = _find_suspicions(roll, ended_by, final)
     outcome = conclude(ended_by, final, roll.hosts, roll.command_for, incidents, suspicions)
-    try:
+    with roll.surviving_bugs():
         _summarize(roll, final, outcome)
-    except Exception as error:  # a report that fails does not change how the run ended
-        roll.report.traceback(error)
     return outcome
+
+
+def _run(roll: Roll, work: Callable[[], None]) -> EndedBy:
+    """Call ``work``, and return what has ended it."""
+    try:
+        try:
+            work()
+        finally:
+            roll.signals.ignore_further()  # from here on no signal replaces what ended the run
+    except (RollingRestartError, Interrupted) as error:
+        return error
+    except BaseException as error:  # whatever it is, a broker may be down
+        roll.report.traceback(error)
+        text = f"an internal error aborted the run: {describe(error)}; {start_stopped(roll)}"
+        return ProgramBug(text, code="defect", node_ids=[node.id for node in roll.restarting])
+    return None
 
 
 def _lasting_incidents(roll: Roll, ended_by: EndedBy, final: FinalState) -> list[Incident]:
@@ -103,12 +101,10 @@ def _find_suspicions(roll: Roll, ended_by: EndedBy, final: FinalState) -> list[I
     if ended_by is None:
         return []
     suspicions = []
-    try:
+    with roll.surviving_bugs():
         suspicions += [*replication.find_suspicions(roll), *open_checks.find_suspicions(roll)]
         if ended_by.code != STALLED:  # otherwise, the error is about those lockouts
             suspicions += lockouts.find_suspicions(roll, final.may_be_down)
-    except Exception as error:  # the run still says what ended it
-        roll.report.traceback(error)
     return suspicions
 
 
@@ -118,38 +114,6 @@ def _is_superseded(roll: Roll, error: RollingRestartError | Interrupted) -> bool
         return False
     ids = {node.id for node in roll.data_losses}
     return error.code == LOSES_DATA or bool(error.node_ids and error.node_ids <= ids)
-
-
-def report_how_to_finalise(roll: Roll) -> None:
-    """Say how to complete an upgrade, if all brokers run a newer Kafka than the cluster uses."""
-    used = 0
-    state = None
-    known: Mapping[int, int] = {}
-    with suppress(Exception):  # only a hint depends on these requests
-        used, known = roll.registry.metadata_versions()
-        state = roll.registry.state()
-    newest = min(known.values(), default=0)
-    if not 0 < used < newest:
-        return
-    preconditions = ""
-    if state and state.fenced:
-        fenced = ", ".join(ranges(sorted(state.fenced)))
-        preconditions = (
-            f". Before that, upgrade and start each fenced broker ({fenced}), "
-            "or remove it with `kafka-cluster.sh unregister`"
-        )
-    if state and state.quorum and (unseen := state.quorum.voter_ids - known.keys()):
-        controllers = ", ".join(ranges(sorted(unseen)))
-        preconditions += (
-            f". Before that, check that each controller that this run cannot query ({controllers}) "
-            "has also been upgraded: an older version would no longer start"
-        )
-    text = (
-        "NOTE: all running brokers support a newer metadata.version than the cluster uses. Once "
-        f"you are sure that you will not roll back: `kafka-features.sh {connection_options(roll)} "
-        f"upgrade --feature metadata.version={newest}`. This cannot be undone{preconditions}"
-    )
-    roll.report.say(text, code="upgrade-not-finalised")
 
 
 def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
@@ -233,16 +197,10 @@ def _warn_of_nodes_to_start(
             text += ". Check now that its log directory has its data, because this run cannot"
         roll.report.warn(text, roll.label(broker), code=code)
     for broker in final.having(Fate.START_FAILED, Fate.STARTING_ANYWAY):
-        line = roll.hosts[broker.id].start_by_hand
-        where = (
-            "in this command and in the one for the remaining brokers"
-            if has_resume
-            else "in this command"
-        )
-        text = (
-            "its start command failed. Fix the cause. Then, if the broker is not running, start "
-            f"it: `{line}`. If {start_option(broker)} is wrong, correct it {where}"
-        )
+        step = start_after_failure(broker, roll.hosts[broker.id])
+        text = f"its start command failed. Fix the cause. {step.text}: `{step.command}`"
+        if has_resume:
+            text += ". Make the same correction in the command for the remaining brokers"
         roll.report.warn(text, roll.label(broker), code="start-failed")
 
 

@@ -35,10 +35,8 @@ def check_and_record(roll: Roll, ended_by: EndedBy) -> FinalState:
     failed_again = _record_new_failures(roll, final)
     if not isinstance(ended_by, Interrupted):
         _report_log_errors(roll, failed_again)
-    try:
+    with roll.surviving_bugs():
         report_at_end(roll, final)
-    except Exception as error:  # the run still says what ended it
-        roll.report.traceback(error)
     return final
 
 
@@ -47,11 +45,9 @@ def _check(roll: Roll, ended_by: EndedBy) -> LostBrokers:
     if ended_by is None:  # the last wait has just seen that all are healthy
         return LostBrokers()
     time_limit = INTERRUPTED_FINAL_CHECK_S if isinstance(ended_by, Interrupted) else FINAL_CHECK_S
-    try:
+    with roll.surviving_bugs():
         return _find_missing(roll, time_limit)
-    except Exception as error:  # the run still says what ended it, and which broker is down
-        roll.report.traceback(error)
-        return LostBrokers(unseen=tuple(roll.done))
+    return LostBrokers(unseen=tuple(roll.done))
 
 
 def _record_late_stops(roll: Roll, missing: LostBrokers) -> None:

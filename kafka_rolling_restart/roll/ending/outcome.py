@@ -209,16 +209,21 @@ def _down(
         text = advice or _advice_without_details(fate)
         steps.append(_step_for(str(broker), text, _command(hosts[broker.id], fate)))
         if fate is Fate.START_FAILED:
-            text = (
-                f"Then start {broker} if it is not running. If {start_option(broker)} is wrong, "
-                "correct it in this command"
-            )
-            steps.append(Instruction(text, hosts[broker.id].start_by_hand))
+            steps.append(start_after_failure(broker, hosts[broker.id]))
     subject = names(brokers) or "another Kafka node"
     if not brokers:
         steps.append(_step_for(subject, advice or "Follow the advice in the run's last message"))
     ids = tuple(broker.id for broker in brokers)
     return Incident(Kind.DOWN, code, summary or f"{subject} may be DOWN", ids, tuple(steps))
+
+
+def start_after_failure(broker: Broker, host: Host) -> Instruction:
+    """Return the step that follows the fix of a failed start command."""
+    text = (
+        f"Then start {broker} if it is not running. If {start_option(broker)} is wrong, "
+        "correct it in this command"
+    )
+    return Instruction(text, host.start_by_hand)
 
 
 def _advice_without_details(fate: Fate) -> str:

@@ -20,7 +20,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.cluster_state import ClusterState
 from kafka_rolling_restart.model.progress import Progress, Record
 from kafka_rolling_restart.output.report import Report
-from kafka_rolling_restart.roll.ending.ending import report_how_to_finalise
+from kafka_rolling_restart.roll.ending.finalise import report_how_to_finalise
 from kafka_rolling_restart.settings.run import ClusterConfig, Pace, Window
 from kafka_rolling_restart.text import quoted
 from tests.simulation.cli_world import CliWorld
