@@ -44,7 +44,8 @@ class RunLock(Protocol):
         """Ensure that this run holds the lock; return whether it was lost and taken again."""
 
     def show(self, brokers: Sequence[Broker]) -> None:
-        """Show other runs which brokers are being restarted."""
+        """Show other runs which brokers are being restarted. Raises `RegistryUnavailable` if the
+        lock has expired since `ensure_held`."""
 
     def write_marker(self, text: str) -> None:
         """Write the recovery marker; an empty text removes it. Takes a few seconds at most."""

@@ -29,7 +29,6 @@ from kazoo.protocol.states import KeeperState
 from kazoo.security import READ_ACL_UNSAFE, make_acl
 
 from kafka_rolling_restart.errors import (
-    EndedEarly,
     LockHeld,
     Refused,
     RegistryDenied,
@@ -312,11 +311,8 @@ class Lock:
         data = json.dumps(at_brokers(self._holder, brokers)).encode()
         try:
             self._connection.ask(self._connection.client.set_async(self._path, data))
-        except NoNodeError as error:
-            raise EndedEarly(
-                f"the lock {self._path} was deleted. Find out who deleted it before you continue",
-                code="lock-lost",
-            ) from error
+        except NoNodeError as error:  # `ensure_held` then takes the lock again
+            raise RegistryUnavailable(f"the lock {self._path} no longer exists") from error
 
     def write_marker(self, text: str) -> None:
         client = self._connection.client

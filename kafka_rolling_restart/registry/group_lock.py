@@ -161,8 +161,10 @@ class GroupLock:
             if self._sent == self._holder:
                 return  # sending it again would take time right before a stop
             try:
-                self._retry(self._join)
-            except (_UnknownMember, LockHeld) as error:
+                self._retry(
+                    self._join
+                )  # after `_UnknownMember`, `ensure_held` takes the lock again
+            except LockHeld as error:
                 raise lock_lost(self.loss, error) from error
 
     def release(self) -> None:

@@ -269,9 +269,8 @@ def test_expired_holder_does_not_take_the_lock_from_its_successor(cluster: LockC
     resume_heartbeats(lock)
     # The first call detects the loss. The second call must fail in the same way.
     for _ in range(2):
-        with pytest.raises(EndedEarly) as raised:
+        with pytest.raises(RegistryUnavailable, match="no longer recognizes this run"):
             lock.show([Broker(1, "n1")])
-        assert raised.value.code == "lock-lost"
 
     with pytest.raises(EndedEarly, match="lost because the group's.*bob on h"):
         lock.ensure_held()

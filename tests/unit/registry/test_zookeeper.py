@@ -178,7 +178,7 @@ def test_a_lock_that_was_lost_is_taken_again_unless_another_run_has_it() -> None
 
     # The lock's znode is deleted, and then another run takes the lock.
     world.ensemble.delete(lock._path)
-    with pytest.raises(EndedEarly, match="the lock .* was deleted"):
+    with pytest.raises(RegistryUnavailable, match="the lock .* no longer exists"):
         lock.show([Broker(1, "n1")])
 
     world.ensemble.let_another_run_lock()

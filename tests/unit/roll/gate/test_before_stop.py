@@ -14,7 +14,15 @@ from kafka_rolling_restart.roll.gate.clearance import too_late_to_send
 from kafka_rolling_restart.roll.lease import Lease
 from tests.simulation.clock import FOREVER
 from tests.simulation.lock import RecordingLock
-from tests.simulation.schedule import KRAFT, BrokerBehaviour, Fault, FaultKind, Operator, Schedule
+from tests.simulation.schedule import (
+    KRAFT,
+    ZOOKEEPER,
+    BrokerBehaviour,
+    Fault,
+    FaultKind,
+    Operator,
+    Schedule,
+)
 from tests.simulation.world import World
 from tests.support.worlds.schedules import HEALTHY_BROKER
 from tests.support.worlds.single_restart import (
@@ -335,3 +343,20 @@ def test_signal_that_prevents_a_stop_sets_the_exit_code(refused_stops: int) -> N
 
     assert world.output.count("then retrying") == refused_stops
     assert not world.stops
+
+
+@pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
+def test_lock_is_taken_again_if_its_session_expires_right_after_it_was_confirmed(registry):
+    world = World(Schedule(registry=registry))
+    show = world.lock.show
+
+    def expire_and_show(brokers):
+        world.lock.show = show
+        world._expire_lock_session()
+        world.clock.sleep(2)  # a ZooKeeper client gets a new session
+        show(brokers)
+
+    world.lock.show = expire_and_show
+
+    assert world.run().exit_code == 0
+    assert "lock-taken-again" in world.codes
