@@ -6,7 +6,7 @@ the run, and nobody is paged.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from enum import IntEnum, auto
 
 
@@ -26,9 +26,13 @@ class Kind(IntEnum):
 
 
 class Place(IntEnum):
-    """Where a step goes in the combined steps of several incidents."""
+    """Where a step goes in the combined steps of several incidents. Every fix comes before any
+    start, because a broker that starts without the fix has the same fault again."""
 
     FIRST = auto()
+    BEFORE_FIX = auto()
+    FIX = auto()
+    START = auto()  # replaces the advice on a broker that is down, see `into_one_procedure`
     IN_ORDER = auto()
     LAST = auto()
 
@@ -39,7 +43,7 @@ class Instruction:
 
     text: str
     command: str = ""
-    place: Place = Place.IN_ORDER
+    place: Place = field(default=Place.IN_ORDER, compare=False)
 
 
 @dataclass(frozen=True)
@@ -75,8 +79,24 @@ def _subjects(incident: Incident) -> set[tuple[Kind, int | None]]:
 
 def steps_of(incidents: Iterable[Incident]) -> tuple[Instruction, ...]:
     """Return the steps of all incidents as one procedure, in which each step occurs once."""
-    steps = dict.fromkeys(step for incident in incidents for step in incident.steps)
-    return tuple(sorted(steps, key=lambda step: step.place))
+    return in_their_places(step for incident in incidents for step in incident.steps)
+
+
+def in_their_places(steps: Iterable[Instruction]) -> tuple[Instruction, ...]:
+    return tuple(sorted(dict.fromkeys(steps), key=lambda step: step.place))
+
+
+def into_one_procedure(down: Incident, others: Iterable[Incident]) -> Incident:
+    """Return the incident of brokers that may be down, with the fixes of the ``others`` before its
+    start commands. If another incident is about the same broker, all of its steps are included."""
+    borrowed: list[Instruction] = []
+    for other in others:
+        if any(step.place is Place.FIX for step in other.steps):
+            is_same_broker = not set(other.broker_ids).isdisjoint(down.broker_ids)
+            borrowed += [step for step in other.steps if is_same_broker or step.place <= Place.FIX]
+    starts = {step.command for step in borrowed if step.place is Place.START and step.command}
+    own = [step for step in down.steps if step.command not in starts]
+    return replace(down, steps=in_their_places([*own, *borrowed]))
 
 
 def with_summaries(incidents: Sequence[Incident], evidence: str = "") -> str:

@@ -277,7 +277,10 @@ def run_roll(roll: Roll, lock: RunLock) -> Outcome:
 def _restart_plan(roll: Roll) -> None:
     if not roll.plan:
         roll.report.say("no brokers left to restart")
-    roll.update_progress(began=roll.clock.now())  # the prompt may have waited a long time
+    roll.update_progress(
+        began=roll.clock.now(),  # the prompt may have waited a long time
+        awaits_clients=lockouts.is_any_in_force(roll),
+    )
     with crashes.watching(roll):
         try:
             _restart_batches(roll)

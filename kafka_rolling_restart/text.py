@@ -144,8 +144,8 @@ def sentence(text: str) -> str:
 
 
 def with_code(text: str, code: str) -> str:
-    """Return a text with its code in brackets at the end."""
-    if not code:
+    """Return a text with its code in brackets at the end, where it may be already."""
+    if not code or text.endswith(f" [{code}]"):
         return text
     return f"{text} [{code}]"
 

@@ -27,7 +27,12 @@ from kafka_rolling_restart.hosts.ssh.config import SshConfig, SshOptions
 from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels
 from kafka_rolling_restart.output.live_file import LiveFile, Run
 from kafka_rolling_restart.output.metrics_file import MetricsFile
-from kafka_rolling_restart.output.notify import Notifier, run_check_command, run_command
+from kafka_rolling_restart.output.notify import (
+    NOTIFY_FAILED,
+    Notifier,
+    run_check_command,
+    run_command,
+)
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.report_file import ReportFile, ReportOnStdout
 from kafka_rolling_restart.registry.base import Registry
@@ -399,6 +404,7 @@ def _follower(
         files.pop()  # its metrics are about real runs
 
     def follow() -> None:
+        _warn_of_repeated_notify(options, report)
         if options.notify is not None and not options.dry_run:  # first, to report file errors too
             now = Clock().now
             call = partial(run_command, options.notify, directory)
@@ -411,3 +417,13 @@ def _follower(
                 report.subscribers.append(file)
 
     return follow
+
+
+def _warn_of_repeated_notify(options: argparse.Namespace, report: Report) -> None:
+    commands = {words[0] for action, words in options.typed if action.dest == "notify"}
+    if len(commands) > 1:
+        text = (
+            "--notify is given more than once, and only the last command runs. To notify several "
+            "receivers, pass one script that calls them all"
+        )
+        report.warn(text, code=NOTIFY_FAILED, is_urgent=True)

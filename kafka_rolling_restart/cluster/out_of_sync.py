@@ -9,6 +9,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.cluster.catch_up import CatchUp
 from kafka_rolling_restart.cluster.fetches import Fetches
 from kafka_rolling_restart.cluster.grace import BrokerDrops, ReplicaGrace, keeps_min_isr
+from kafka_rolling_restart.cluster.lone_leaders import LoneLeaders
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition, Placement, ReplicaId
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.rules import out_of_sync
@@ -39,6 +40,7 @@ class OutOfSync:
         self._fenced: frozenset[int] = frozenset()
         self._unregistered: frozenset[int] = frozenset()  # see `treat_as_down`
         self._rejoined: frozenset[int] = frozenset()  # restarted, and fully in sync once since
+        self._lone_leaders = LoneLeaders()
         self._grace = ReplicaGrace()
         self._drops = BrokerDrops()
         self._min_isr: dict[str, int] = {}  # of the topics that have been in grace
@@ -56,8 +58,9 @@ class OutOfSync:
         ``rule`` accepts or gives grace, and all others if they wait for one stuck broker that is to
         be restarted next. Replicas on the brokers that were just ``restarted`` must catch up first.
         """
-        if state.unknown or not state.sources:
+        if not state.shows_partitions:
             return state
+        state = replace(state, without_followers=self._lone_leaders.note(state, self.down))
         if self._accepted is None:
             self._accepted = out_of_sync.accepted_now(state, rule.accepted)
         self._fenced = state.fenced

@@ -139,11 +139,16 @@ class ClusterState:
     # They may be down.
     outside_isr: frozenset[int] = frozenset()
     # Brokers that lead under-replicated partitions, and have an in-sync follower on no partition.
+    # After a health check, also those that have not regained one: see ``cluster/lone_leaders.py``.
     without_followers: frozenset[int] = frozenset()
     without_metadata: frozenset[int] = frozenset()  # the controller has sent these brokers nothing
     without_replicas: frozenset[int] = frozenset()  # the brokers to which no partition is assigned
     new_controller_command: str = ""  # how an operator replaces ``leader``, if there is one
     new_controller_needs: str = ""  # what that command also needs to connect
+
+    @property
+    def shows_partitions(self) -> bool:
+        return bool(self.sources) and not self.unknown
 
 
 class Replicas(NamedTuple):

@@ -40,6 +40,7 @@ def steps_above_commands(outcome: Outcome) -> tuple[Instruction, ...]:
     """Return the steps of an outcome. A step that refers to a command below them, as the steps for
     a broker that is down do, does not repeat that command."""
     below = {step for item in outcome.incidents if item.kind is Kind.DOWN for step in item.steps}
+    below -= {step for item in outcome.incidents if item.kind != Kind.DOWN for step in item.steps}
     return tuple(
         replace(step, command="") if step in below and step.command in outcome.commands else step
         for step in outcome.steps

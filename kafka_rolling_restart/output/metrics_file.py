@@ -21,6 +21,7 @@ SUCCESS = "last_success_timestamp_seconds"
 HELP = {
     "running": "1 while a run is active, 0 once it has ended.",
     "start_timestamp_seconds": "When the latest run began.",
+    "updated_timestamp_seconds": "When this file was written, at least every 15 s during a run.",
     "brokers": "Number of brokers in the latest plan, by state.",
     "unhealthy_seconds": "How long the cluster was unhealthy during the latest health wait.",
     INCIDENTS: "Number of open incidents, each of which needs a person now.",
@@ -65,17 +66,22 @@ class MetricsFile(LiveFile):
             if item.health is Health.HEALTHY:  # that broker is back
                 self._was_killed = False
             if any(record.is_touched for record in item.records):  # it has passed every check
-                self._earlier_incidents = 0.0
+                self._forget_earlier_incidents(item)
         if isinstance(item, Outcome):
             self._record_outcome(item)
             if item.status == ExitStatus.DONE:
-                self._earlier_incidents = 0.0
+                self._forget_earlier_incidents(self.progress)
         return super().follow(item)
+
+    def _forget_earlier_incidents(self, progress: Progress) -> None:
+        if not progress.awaits_clients:  # no health check shows a lockout
+            self._earlier_incidents = 0.0
 
     def _record_outcome(self, outcome: Outcome) -> None:
         now = time.time()
         if self._was_killed:
             self._kept[STATUS] = ExitStatus.BROKER_DOWN
+            self._earlier_incidents = max(self._earlier_incidents, 1.0)
             self._was_killed = False
         has_failed = outcome.status != ExitStatus.DONE
         is_untouched = not any(record.is_touched for record in self.progress.records)
@@ -105,12 +111,13 @@ class MetricsFile(LiveFile):
         gauges: dict[str, dict[str, float]] = {
             "running": {cluster: 1 if self.outcome is None else 0},
             "start_timestamp_seconds": {cluster: self.run.began.timestamp()},
+            "updated_timestamp_seconds": {cluster: round(time.time())},
             "brokers": {
                 f'{cluster},state="{state.replace(" ", "_")}"': count
                 for state, count in counts.items()
             },
             "unhealthy_seconds": {cluster: round(self._unhealthy_s, 1)},
-            INCIDENTS: {cluster: max(incidents, self._earlier_incidents)},
+            INCIDENTS: {cluster: max(incidents, self._earlier_incidents, int(self._was_killed))},
             **{name: {cluster: kept[name]} for name in KEPT if name in kept},
             "build_info": {f'{cluster},version="{self.run.tool}"': 1},
         }
@@ -138,5 +145,5 @@ class MetricsFile(LiveFile):
             down = rf'^{PREFIX}brokers{{{re.escape(self._cluster)},state="(?:in_hand|down)"}} [1-9]'
             is_running = f"\n{PREFIX}running{{{self._cluster}}} 1\n" in text
             self._was_killed = is_running and bool(re.search(down, text, re.MULTILINE))
-            self._earlier_incidents = max(self._kept.pop(INCIDENTS, 0.0), float(self._was_killed))
+            self._earlier_incidents = self._kept.pop(INCIDENTS, 0.0)
         return ""

@@ -1,7 +1,7 @@
 """Run the commands of --notify and --check-command on this machine.
 
 --notify gets JSON on stdin when the run begins and ends, during long waits, and after problems. An
-incident is sent at once.
+incident is sent at once, and again if the command has failed.
 --check-command runs in every health check.
 """
 
@@ -30,6 +30,7 @@ from kafka_rolling_restart.output.writer import Follower, Writer
 from kafka_rolling_restart.text import describe, masked, masked_message, shorten
 
 MIN_PAUSE_S = 60.0  # between notifications of problems, which are collected in the meantime
+RESEND_AFTER_S = 30.0  # for the open incidents, after a call that has failed
 NOTIFY_TIMEOUT_S = 10.0  # for one call of the command
 LONG_STEP_S = 300.0  # a step that takes this long is reported
 MAX_LISTED = 20  # warnings, or commands, in one notification
@@ -37,7 +38,7 @@ MAX_TEXT = 2_000  # characters
 # Bytes of a command's output that are kept. Far more than is shown, so that a secret in the part
 # that is shown still has its name when it is masked.
 MAX_OUTPUT = 64 * 1024
-FAILED = "notify-failed"
+NOTIFY_FAILED = "notify-failed"
 
 
 class Notifier(Follower):
@@ -64,6 +65,7 @@ class Notifier(Follower):
         self._warnings: list[Entry] = []  # not sent yet
         self._incidents: tuple[Incident, ...] = ()  # those that are open
         self._sent_incidents: tuple[Incident, ...] = ()  # those of the last notification
+        self._resend_at = float("inf")  # if that one has failed
         self._writer = Writer(self)
 
     # the methods below run on the writer's thread
@@ -82,7 +84,7 @@ class Notifier(Follower):
                 plan = count_by_kind([record.broker for record in item.records])
                 self._notify("begin", f"the rolling restart of {plan} has started")
         elif isinstance(item, Entry):
-            if item.level >= Level.WARNING and item.code != FAILED:
+            if item.level >= Level.WARNING and item.code != NOTIFY_FAILED:
                 self._warnings.append(item)
                 self._incidents = find_new([*item.incidents, *self._incidents])
         elif isinstance(item, Outcome):
@@ -96,6 +98,8 @@ class Notifier(Follower):
         if self._has_ended:
             return
         now = self._now()
+        if now >= self._resend_at:
+            self._sent_incidents = ()
         if new := find_new(self._incidents, known=self._sent_incidents):
             self._notify("trouble", with_summaries(new))
         if not self._has_begun:
@@ -152,17 +156,20 @@ class Notifier(Follower):
         }
         self._sent_incidents = self._incidents
         self._warnings = []
+        self._resend_at = self._now() + RESEND_AFTER_S  # before the call, which may raise
         if problem := self._call(json.dumps(notification).encode() + b"\n"):
             self._warn_once(problem)
+        else:
+            self._resend_at = float("inf")
 
     def on_error(self, error: Exception) -> None:
         self._warn_once(f"a notification was not sent ({describe(error)})")
 
     def _warn_once(self, problem: str) -> None:
         if self.problem is None:
-            self.problem = Problem(f"--notify: {problem}", FAILED)
-            state = "The run continues without it. Further notification failures will not be shown"
-            self._warn(f"{self.problem.text}. {state}", code=FAILED)
+            self.problem = Problem(f"--notify: {problem}", NOTIFY_FAILED)
+            state = "The run continues. Further notification failures will not be shown"
+            self._warn(f"{self.problem.text}. {state}", code=NOTIFY_FAILED)
 
 
 def run_command(line: str, directory: str, event: bytes, limit_s: float = NOTIFY_TIMEOUT_S) -> str:

@@ -7,9 +7,9 @@
   need a fix and a restart.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
-from kafka_rolling_restart.incident import Incident, Instruction, Kind
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.model.verdict import Reason
 from kafka_rolling_restart.rules.availability import some_brokers
@@ -64,13 +64,13 @@ def do_writes_fail(state: ClusterState) -> bool:
 
 
 def metadata_steps(state: ClusterState, if_denied: str) -> tuple[Instruction, ...]:
-    steps = [Instruction(f"Check the log of {name_controller(state)}")]
+    steps = [Instruction(f"Check the log of {name_controller(state)}", place=Place.BEFORE_FIX)]
     if state.new_controller_command:
         text = "If it has stopped working, elect another controller"
         if state.new_controller_needs:
             text += f" ({state.new_controller_needs})"
-        steps.append(Instruction(text, state.new_controller_command))
-    return (*steps, Instruction(if_denied))
+        steps.append(Instruction(text, state.new_controller_command, Place.FIX))
+    return (*steps, Instruction(if_denied, place=Place.FIX))
 
 
 def find_isolated(state: ClusterState | None, broker_ids: Collection[int]) -> list[Partition]:
@@ -81,6 +81,20 @@ def find_isolated(state: ClusterState | None, broker_ids: Collection[int]) -> li
         partition
         for partition in (*state.under_replicated, *state.ignored)
         if partition.leader in broker_ids and len(partition.isr) == 1
+    ]
+
+
+def find_still_alone(state: ClusterState | None, earlier: Sequence[Partition]) -> list[Partition]:
+    """Return those of the ``earlier`` partitions of `find_isolated` that have not been seen with
+    another in-sync replica since. That includes those that are now offline."""
+    if state is None or not state.shows_partitions:
+        return list(earlier)
+    lagging = (*state.under_replicated, *state.ignored) if earlier else ()
+    leaders = {str(partition): partition.leader for partition in lagging if len(partition.isr) < 2}
+    return [
+        partition
+        for partition in earlier
+        if str(partition) in leaders and leaders[str(partition)] in (partition.leader, None)
     ]
 
 

@@ -2,11 +2,14 @@
 
 import re
 import signal
+import time
+from itertools import count
 
 import pytest
 
 from tests.support.clusters.lab_edits import MANUAL_CONNECTION, edit, run
-from tests.support.clusters.lab_rolls import assert_no_data_loss
+from tests.support.clusters.lab_rolls import assert_no_data_loss, followers_of
+from tests.support.clusters.reports import report_in
 from tests.support.readers.manual import recipe_block
 
 from .base import TOPIC
@@ -150,6 +153,65 @@ def test_isolated_broker_is_named_without_watching_clients(boot, pager, options,
 
         lab.add_user("kafka", "old-secret", acls=())
         lab.wait_healthy()
+
+
+def create_topics_during(lab, background_run, leader_id, report_file):
+    """Create a topic on a broker every 20 s. Yield the run's open incidents every second."""
+    replicas = sorted((host.id for host in lab.hosts), key=lambda node: node != leader_id)
+    for second in count():
+        if not background_run.is_running():
+            return
+        if second % 20 == 0:
+            with lab.admin() as admin:
+                admin.create_topics({f"new-{second}": {"assignments": {0: replicas}}})
+        time.sleep(1)
+        yield report_in(report_file).incidents
+
+
+@pytest.mark.parametrize("second_event", ["new topics", "stop"])
+def test_isolation_outlasts_a_second_event_and_its_steps_end_it(boot, tmp_path, second_event):
+    lab = boot(SecuredLab, version="3.9", combined=True)
+    report_file = tmp_path / "roll.json"
+    with mixed_traffic(lab, f"bootstrap.servers={lab.bootstrap}", ["orders", "clicks"]):
+        first = followers_of(lab)[0]
+        isolated = ("under-replicated", [first.id])
+        lab.add_user("kafka", "new-secret", acls=())
+        edit(lab.hosts, "old-secret", "new-secret")
+        streak = ("--check-count=16", "--check-interval=5", "--unhealthy-time-limit=80")
+        options = (
+            f"--broker-ids={first.id}",
+            "--elect-preferred-leaders",
+            f"--report={report_file}",
+        )
+        roll = lab.launch("-t", "lab", "--no-confirm", *streak, *options)
+        roll.wait_for("DO NOT STOP", ROLL_TIMEOUT)
+
+        if second_event == "stop":
+            first.stop()
+        else:
+            samples = list(create_topics_during(lab, roll, first.id, report_file))
+            assert len(samples) > 40
+            assert all(isolated in incidents for incidents in samples)
+        print(roll.finish(ROLL_TIMEOUT).output)
+
+        report = report_in(report_file)
+        assert isolated in report.incidents
+
+        def undo_change():
+            lab.add_user("kafka", "old-secret", acls=())
+            edit(lab.hosts, "new-secret", "old-secret")
+
+        by_hand = {"Undo": undo_change}
+        if second_event == "new topics":
+            by_hand["back in the ISR"] = lab.wait_healthy
+            by_hand["has exited"] = lambda: wait_for("it has exited", lambda: not first.is_up(), 60)
+
+        def in_shell(command):  # the lab has no Kafka scripts, and this one only lists partitions
+            return run_printed_command(command.replace("kafka-topics.sh", "true"), lab.env)
+
+        report.follow_steps(in_shell, by_hand)
+        lab.wait_healthy()
+        run(lab, "--dry-run")
 
 
 @each_cluster

@@ -16,7 +16,14 @@ from kafka_rolling_restart.errors import (
     SshError,
 )
 from kafka_rolling_restart.hosts.host import Host
-from kafka_rolling_restart.incident import END_THIS_RUN, Incident, Kind, with_summaries
+from kafka_rolling_restart.incident import (
+    END_THIS_RUN,
+    Incident,
+    Kind,
+    Place,
+    into_one_procedure,
+    with_summaries,
+)
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
 from kafka_rolling_restart.model.observation import NodeObservation
@@ -28,8 +35,8 @@ from kafka_rolling_restart.roll.ending.outcome import EndedBy, conclude, start_a
 from kafka_rolling_restart.roll.losses.leave_stopped import store_losses
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA, data_loss_error
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.trouble import replication
-from kafka_rolling_restart.roll.trouble.stall_messages import STALLED
+from kafka_rolling_restart.roll.trouble import left_down, replication
+from kafka_rolling_restart.roll.trouble.stall_messages import STALLED, with_fix_for_lockouts
 from kafka_rolling_restart.roll.verify import open_checks
 from kafka_rolling_restart.roll.verify.rejoin import RejoinCheck
 from kafka_rolling_restart.roll.waiting import lockouts
@@ -39,7 +46,6 @@ from kafka_rolling_restart.text import describe
 # After Ctrl-C, the time limit for the check of the brokers that are not back.
 INTERRUPTED_RECHECK_S = 1.5
 MAX_ABSENT_NODES_LISTED = 5  # more warnings would push the last lines off the screen
-OF_RUNNING_BROKERS = (Kind.LOCKOUT, Kind.ISOLATED, Kind.NO_METADATA)
 
 
 def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
@@ -59,9 +65,10 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     if not final.may_be_down and not isinstance(ended_by, (BrokerDown, Interrupted)):
         with roll.surviving_bugs():
             _dismiss_remaining_guards(roll, final)
-    incidents = _lasting_incidents(roll, ended_by, final)
+    incidents = _lasting_incidents(roll, ended_by)
     suspicions = _find_suspicions(roll, ended_by, final)
     outcome = conclude(ended_by, final, roll.hosts, roll.command_for, incidents, suspicions)
+    outcome = _with_fixes_before_starts(roll, final, outcome)
     with roll.surviving_bugs():
         _summarize(roll, final, outcome)
     return outcome
@@ -83,17 +90,33 @@ def _run(roll: Roll, work: Callable[[], None]) -> EndedBy:
     return None
 
 
-def _lasting_incidents(roll: Roll, ended_by: EndedBy, final: FinalState) -> list[Incident]:
+def _lasting_incidents(roll: Roll, ended_by: EndedBy) -> list[Incident]:
     """Return the incidents of the error and those that are still open, as they are after the run.
-    The steps for a running broker no longer apply once it is down."""
-    down = {node.id for node in final.may_be_down}
-    incidents = []
-    for incident in (*(ended_by.incidents if ended_by else ()), *roll.progress.incidents):
-        if incident.kind in OF_RUNNING_BROKERS and down.issuperset(incident.broker_ids):
-            continue
-        steps = tuple(step for step in incident.steps if step != END_THIS_RUN)
-        incidents.append(replace(incident, steps=steps))
-    return incidents
+    That a broker is down by now ends none of them."""
+    incidents = list(roll.progress.incidents)
+    if ended_by is not None:
+        incidents = [*ended_by.incidents, *incidents, *left_down.find_after_failure(roll)]
+    return [
+        replace(incident, steps=tuple(step for step in incident.steps if step != END_THIS_RUN))
+        for incident in incidents
+    ]
+
+
+def _with_fixes_before_starts(roll: Roll, final: FinalState, outcome: Outcome) -> Outcome:
+    """Return the outcome with one procedure: the fixes, the starts of the brokers that may be down,
+    and then the rest of the roll."""
+    others = [incident for incident in outcome.incidents if incident.kind is not Kind.DOWN]
+    has_lockout = any(other.kind is Kind.LOCKOUT for other in others)  # which has its own fix
+    incidents = list(outcome.incidents)
+    for index, incident in enumerate(incidents):
+        if incident.kind is Kind.DOWN:
+            down = incident if has_lockout else with_fix_for_lockouts(incident, roll.marker)
+            incidents[index] = into_one_procedure(down, others)
+    has_fix = any(step.place is Place.FIX for other in others for step in other.steps)
+    if has_fix and _has_resume_above(roll, final, outcome):
+        step = "When all brokers are up, resume the roll with the command for the remaining brokers"
+        outcome = replace(outcome, resume_step=step)
+    return replace(outcome, incidents=tuple(incidents))
 
 
 def _find_suspicions(roll: Roll, ended_by: EndedBy, final: FinalState) -> list[Incident]:
@@ -116,13 +139,17 @@ def _is_superseded(roll: Roll, error: RollingRestartError | Interrupted) -> bool
     return error.code == LOSES_DATA or bool(error.node_ids and error.node_ids <= ids)
 
 
-def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
+def _has_resume_above(roll: Roll, final: FinalState, outcome: Outcome) -> bool:
+    """Return whether the resume command goes above the last lines, which are for a broker."""
     fates = {final.fates[broker] for broker in final.incomplete}
     if not roll.tasks.any:
         fates -= NOT_BACK  # if only these remain, their start commands are enough
+    return bool(fates) and outcome.status in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT)
+
+
+def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
     resume = ""
-    is_urgent = outcome.status in (ExitStatus.BROKER_DOWN, ExitStatus.DEFECT)
-    if fates and is_urgent:  # the last lines are for that
+    if _has_resume_above(roll, final, outcome):
         resume = roll.command_for([broker.id for broker in final.incomplete])
     roll.enter(Step.ENDED)
     absent = _find_other_absent_nodes(roll, final)
@@ -139,7 +166,8 @@ def _summarize(roll: Roll, final: FinalState, outcome: Outcome) -> None:
             "stopped another node, and must stop only the target node"
         )
         roll.report.warn(text, code="stopped-another-node")
-    _warn_of_nodes_to_start(roll, final, absent, has_resume=bool(resume))
+    _warn_of_nodes_to_start(roll, final, absent)
+    _warn_of_failed_starts(roll, final, has_resume=bool(resume))
 
 
 def _record_final_findings(roll: Roll, final: FinalState, absent: Sequence[Broker]) -> None:
@@ -157,9 +185,7 @@ def _last_seen(roll: Roll, node: Broker) -> NodeObservation:
     return roll.watch.last_observation(node.id)
 
 
-def _warn_of_nodes_to_start(
-    roll: Roll, final: FinalState, absent: Sequence[Broker], has_resume: bool
-) -> None:
+def _warn_of_nodes_to_start(roll: Roll, final: FinalState, absent: Sequence[Broker]) -> None:
     """Report how to start the nodes that have no start command below the last message."""
     for node in absent[:MAX_ABSENT_NODES_LISTED]:
         line = roll.hosts[node.id].start_by_hand
@@ -196,6 +222,9 @@ def _warn_of_nodes_to_start(
         if broker.id in roll.offsets_before_stop:
             text += ". Check now that its log directory has its data, because this run cannot"
         roll.report.warn(text, roll.label(broker), code=code)
+
+
+def _warn_of_failed_starts(roll: Roll, final: FinalState, has_resume: bool) -> None:
     for broker in final.having(Fate.START_FAILED, Fate.STARTING_ANYWAY):
         step = start_after_failure(broker, roll.hosts[broker.id])
         text = f"its start command failed. Fix the cause. {step.text}: `{step.command}`"

@@ -5,7 +5,7 @@ new Kafka is already installed, see `find_harmful_old_lines` in ``rules/listener
 """
 
 from kafka_rolling_restart.errors import EndedEarly
-from kafka_rolling_restart.incident import Incident, Instruction, Kind
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
 from kafka_rolling_restart.registry.base import joined
@@ -16,7 +16,8 @@ from kafka_rolling_restart.rules.listeners import ADVERTISED, find_old_address_l
 CODE = "configuration-broken"
 WRITE_LISTENERS = Instruction(
     "FIRST write listeners and advertised.listeners into the file of every broker, because a "
-    "resumed roll would move the next one"
+    "resumed roll would move the next one",
+    place=Place.FIX,
 )
 
 

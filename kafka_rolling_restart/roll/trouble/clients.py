@@ -10,6 +10,7 @@ from kafka_rolling_restart.cluster.clients.watch import MAX_UNDECIDED_S, Baselin
 from kafka_rolling_restart.incident import Incident, find_new
 from kafka_rolling_restart.model.broker import Broker, counted, name_ids
 from kafka_rolling_restart.model.changes import Status, Unreadable
+from kafka_rolling_restart.model.cluster_state import Partition
 from kafka_rolling_restart.model.progress import State
 from kafka_rolling_restart.model.traffic import ClientTraffic, Stall
 from kafka_rolling_restart.model.verdict import Health, Problem, Reason, Verdict
@@ -27,6 +28,7 @@ from kafka_rolling_restart.roll.trouble.stall_messages import (
     while_running,
 )
 from kafka_rolling_restart.rules.availability import some_brokers
+from kafka_rolling_restart.rules.replication import find_still_alone
 
 TRAFFIC = "client-traffic"
 AUTO_REBALANCE = "auto.leader.rebalance.enable"
@@ -239,6 +241,7 @@ class ClientChecks:
         self._clients = clients
         self._undecided_since = math.inf
         self._recorded: dict[int, Stall] = {}  # what this wait has put into the marker, by broker
+        self._isolated: list[Partition] = []  # only a stalled broker is known to be in their ISR
 
     def judge(self, verdict: Verdict, completes_streak: bool) -> Verdict:
         """Return the verdict of a health check, made unhealthy by any stall that points at a
@@ -292,6 +295,10 @@ class ClientChecks:
         """Warn about each new stall that holds the roll, and update the open incidents."""
         roll = self._roll
         holds = self._holds
+        state = roll.watch.last_state
+        held_ids = {stall.broker_id for stall in holds}
+        earlier = [partition for partition in self._isolated if partition.leader in held_ids]
+        self._isolated = isolated_by(holds, state) or find_still_alone(state, earlier)
         incidents = [while_running(incident) for incident in self.find_incidents()]
         for stall in holds:
             key = f"clients {stall.broker_id}"
@@ -301,8 +308,10 @@ class ClientChecks:
                 text = f"{_describe(roll, stall)}. The next stop is held"
                 roll.warn_once(text, code=STALLED, key=key, is_urgent=True)
                 continue
-            if isolated := isolated_by(holds, roll.watch.last_state):
-                key = isolation_key(isolated)  # warn again, because the steps have changed
+            if self._isolated:
+                key = isolation_key(
+                    roll, self._isolated
+                )  # warn again, because the steps have changed
             text = f"The stall began at {_time_of(roll, stall)}. The next stop is held"
             roll.warn_once(text, code=STALLED, key=key, incidents=find_new(incidents))
         roll.set_incidents(STALLED, incidents)
@@ -363,7 +372,9 @@ class ClientChecks:
         # The record may also have a kind of traffic that only an earlier run has found.
         recorded = {lockout.node.id: lockout.stall for lockout in self._roll.marker.lockouts}
         stalls = [hold.completed_by(recorded.get(hold.broker_id, hold)) for hold in self._holds]
-        return describe_lockout(self._roll, stalls, settled_state(self._roll, stalls))
+        return describe_lockout(
+            self._roll, stalls, settled_state(self._roll, stalls), self._isolated
+        )
 
 
 def _describe(roll: Roll, stall: Stall) -> str:

@@ -273,14 +273,17 @@ def _describe_crash(roll: Roll, node: Broker, cause: Cause, crashed: HostProcess
         f"Check the log of {node}. A JVM that is killed, for example when memory runs out, logs "
         "nothing, so also check"
     )
-    read_logs = Instruction(f"{check} its supervisor's log, and dmesg on its host")
+    read_logs = Instruction(
+        f"{check} its supervisor's log, and dmesg on its host", place=Place.BEFORE_FIX
+    )
     if crashed.run:
-        read_logs = Instruction(f"{check} the journal", roll.hosts[node.id].unit_events_by_hand)
+        command = roll.hosts[node.id].unit_events_by_hand
+        read_logs = Instruction(f"{check} the journal", command, Place.BEFORE_FIX)
     text = "If a change is the cause, the other nodes may crash too, so find the cause first"
     if roll.progress.left:
         text += ": a resumed run continues even if the cause remains"
     text += ". Correct it on every host, and roll the nodes that already run with it again"
-    steps = (read_logs, Instruction(text, place=Place.LAST))
+    steps = (read_logs, Instruction(text, place=Place.FIX))
     return Incident(Kind.CRASH, FAILED_AGAIN, f"{node} {PROBLEMS[cause]}", (node.id,), steps)
 
 

@@ -1,10 +1,10 @@
 """The incident of a node that an earlier run was restarting, and that is not in the cluster.
 
 Such a node may have been decommissioned since. So it is an incident only if this run is refused, or
-finds the cluster unhealthy.
+finds the cluster unhealthy and then fails or keeps waiting.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from kafka_rolling_restart.errors import Refused, RegistryUnavailable, UsageError
@@ -14,8 +14,10 @@ from kafka_rolling_restart.model.verdict import Health, Verdict
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.marker import RecoveryMarker, load
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.trouble.stall_messages import with_fix_for_lockouts
 
 CODE = "earlier-run-was-killed"
+CONFIRMED_AFTER_S = 30.0  # a cluster that accepts the node's absence may still fail a few checks
 CommandsOf = Callable[[Broker], tuple[str, str]]  # returns a node's stop and start command
 
 
@@ -29,7 +31,8 @@ def find_left_down(marker: RecoveryMarker, commands_of: CommandsOf) -> list[Inci
         summary = f"{node} may be DOWN: an earlier run was restarting it, and it is not back"
         text = f"Check the process of {node}. If it is not running, start it on its host, as root"
         step = Instruction(text, commands_of(node)[1])
-        incidents.append(Incident(Kind.DOWN, CODE, summary, (node.id,), (step,)))
+        incident = Incident(Kind.DOWN, CODE, summary, (node.id,), (step,))
+        incidents.append(with_fix_for_lockouts(incident, marker))
     return incidents
 
 
@@ -55,4 +58,13 @@ def note(roll: Roll, verdict: Verdict) -> None:
         roll.left_down = [
             item for item in roll.left_down if not members[item.broker_ids[0]].is_present
         ]
-    roll.set_incidents(CODE, roll.left_down)
+    now = roll.clock.now()
+    if roll.left_down_since is None:
+        roll.left_down_since = now
+    is_confirmed = now - roll.left_down_since >= CONFIRMED_AFTER_S
+    roll.set_incidents(CODE, roll.left_down if is_confirmed else ())
+
+
+def find_after_failure(roll: Roll) -> Sequence[Incident]:
+    """Return the incidents of a run that has failed, however briefly the cluster was unhealthy."""
+    return () if roll.left_down_since is None else roll.left_down

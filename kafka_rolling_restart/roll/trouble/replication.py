@@ -5,14 +5,15 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from itertools import chain
 from typing import NamedTuple
 
 from kafka_rolling_restart.errors import RegistryUnavailable
-from kafka_rolling_restart.incident import Incident, Instruction, Kind, with_steps
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place, with_steps
 from kafka_rolling_restart.model.broker import counted
 from kafka_rolling_restart.model.changes import Unreadable
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
-from kafka_rolling_restart.model.verdict import Verdict
+from kafka_rolling_restart.model.verdict import Health, Verdict
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import request_settings
 from kafka_rolling_restart.roll.trouble.failed_disks import describe_first_restart
@@ -41,8 +42,9 @@ ISOLATION_WARNING_S = 20.0  # followers rejoin sooner after a pause of their lea
 ISOLATION = "isolation"
 PROTOCOL = "inter.broker.protocol.version"
 SLOW = (
-    "The replicas are fetching, so they need no restart. Continue once they are in sync, or "
-    "increase --unhealthy-time-limit to wait out a peak of writes"
+    "The replicas are fetching, so they need no restart. After a peak of writes, continue once "
+    "they are in sync, or increase --unhealthy-time-limit to wait it out. If there is no peak, "
+    "check the network and the disks of the lagging brokers"
 )
 UNKNOWN_CAUSE = (
     "If the replicas are only slow, wait until they are in sync, or increase "
@@ -60,50 +62,80 @@ class _Fault(NamedTuple):
 
 
 class OutageWarnings:
-    """Opens and closes the incidents of one wait for health. Writes are failing in both cases."""
+    """Opens and closes the incidents of one wait for health. Writes are failing in both cases.
+
+    An incident closes only on evidence that it has ended. A broker that is down is no such
+    evidence, and neither is a check that cannot see the partitions.
+    """
 
     def __init__(self, roll: Roll) -> None:
         self._roll = roll
-        self._isolated: set[str] = set()  # the names of those partitions at the last check
-        self._isolated_since = 0.0
+        self._without_metadata: Sequence[Incident] = ()
+        self._suspected: set[str] = set()  # the partitions that looked isolated at the last check
+        self._suspected_since = 0.0
+        self._isolated: dict[int, list[Partition]] = {}  # the confirmed ones, by leader
 
     def note(self, verdict: Verdict) -> None:
         state = self._roll.watch.last_state
-        if state is None or state.unknown:  # so nothing shows that an incident has ended
-            self._isolated = set()
+        if state is None or not state.shows_partitions:
+            self._suspected = set()
             return
+        if verdict.health is Health.HEALTHY:
+            self._without_metadata = ()
+            self._isolated = {}
         self._note_metadata(verdict, state)
-        self._note_isolation(_find_isolated(self._roll, state))
+        self._note_isolation(state)
 
     def _note_metadata(self, verdict: Verdict, state: ClusterState) -> None:
         roll = self._roll
-        incident = describe_without_metadata(state)
-        if incident is None:
-            roll.set_incidents(NO_METADATA, [])
-            return
-        for reason in verdict.reasons:
-            if reason.key == NO_METADATA and reason.seen_for_s >= NO_METADATA_WARNING_S:
-                incidents = [incident] if do_writes_fail(state) else []
-                text = str(reason) if incidents else with_steps(str(reason), incident.steps)
-                roll.warn_once(
-                    text, code=reason.code, key=reason.text, is_urgent=True, incidents=incidents
-                )
-                roll.set_incidents(NO_METADATA, incidents)
+        confirmed = self._confirm_missing_metadata(verdict, state)
+        with_metadata = _running_ids(roll, state).difference(state.without_metadata, state.loading)
+        judged = with_metadata.union(*(incident.broker_ids for incident in confirmed))
+        lasting = [item for item in self._without_metadata if not judged >= {*item.broker_ids}]
+        self._without_metadata = [*confirmed, *lasting]
+        roll.set_incidents(NO_METADATA, self._without_metadata)
 
-    def _note_isolation(self, partitions: Sequence[Partition]) -> None:
+    def _confirm_missing_metadata(self, verdict: Verdict, state: ClusterState) -> list[Incident]:
+        """Warn about brokers that have had no metadata for long, and return their incident."""
+        incident = describe_without_metadata(state)
+        reason = next((reason for reason in verdict.reasons if reason.key == NO_METADATA), None)
+        if incident is None or reason is None or reason.seen_for_s < NO_METADATA_WARNING_S:
+            return []
+        incidents = [incident] if do_writes_fail(state) else []
+        text = str(reason) if incidents else with_steps(str(reason), incident.steps)
+        self._roll.warn_once(
+            text, code=reason.code, key=reason.text, is_urgent=True, incidents=incidents
+        )
+        return incidents
+
+    def _note_isolation(self, state: ClusterState) -> None:
         roll = self._roll
-        names = set(map(str, partitions))
-        has_any_recovered = not names >= self._isolated
-        if has_any_recovered or not self._isolated:
-            self._isolated_since = roll.clock.now()
-        self._isolated = names
-        if not names:
-            roll.set_incidents(ISOLATION, [])
-        elif roll.clock.now() - self._isolated_since >= ISOLATION_WARNING_S:
+        serving = roll.watch.out_of_sync.fetches.serving_leaders(roll.clock.now())
+        leaders = {*self._isolated, *self._confirm_isolation(state)}
+        # A leader that is down leads nothing, so it keeps the partitions that it had.
+        self._isolated = {
+            leader: find_isolated(state, [leader]) or self._isolated[leader]
+            for leader in sorted((leaders & state.without_followers) - serving)
+        }
+        incidents = []
+        if partitions := list(chain.from_iterable(self._isolated.values())):
             incidents = [while_running(describe_isolation(roll, partitions))]
-            key = isolation_key(partitions)
+            key = isolation_key(roll, partitions)
             roll.warn_once("", code=UNDER_REPLICATED, key=key, incidents=incidents)
-            roll.set_incidents(ISOLATION, incidents)
+        roll.set_incidents(ISOLATION, incidents)
+
+    def _confirm_isolation(self, state: ClusterState) -> set[int]:
+        """Return the brokers that have looked isolated for `ISOLATION_WARNING_S`."""
+        now = self._roll.clock.now()
+        partitions = _find_isolated(self._roll, state)
+        names = set(map(str, partitions))
+        has_any_recovered = not names >= self._suspected
+        if has_any_recovered or not self._suspected:
+            self._suspected_since = now
+        self._suspected = names
+        if now - self._suspected_since < ISOLATION_WARNING_S:
+            return set()
+        return {partition.isr[0] for partition in partitions}
 
 
 def _running_ids(roll: Roll, state: ClusterState) -> set[int]:
@@ -137,14 +169,20 @@ def _describe_outage(roll: Roll, state: ClusterState | None) -> list[Incident]:
 
 def find_suspicions(roll: Roll) -> list[Incident]:
     """Return the outage that the last check shows, whether or not it has lasted."""
+    return [
+        _unless_it_passes(outage) if outage.kind is Kind.ISOLATED else outage
+        for outage in _describe_outage(roll, roll.watch.last_state)
+    ]
+
+
+def _unless_it_passes(isolation: Incident) -> Incident:
+    """Make the steps conditional. They stay together, so that the condition covers no others."""
     wait = Instruction(
         "Follow the next steps only if the replicas stay out of the ISR for more than "
         f"{ISOLATION_WARNING_S:g} s"
     )
-    return [
-        replace(outage, steps=(wait, *outage.steps)) if outage.kind is Kind.ISOLATED else outage
-        for outage in _describe_outage(roll, roll.watch.last_state)
-    ]
+    steps = [replace(step, place=Place.IN_ORDER) for step in isolation.steps]
+    return replace(isolation, steps=(wait, *steps))
 
 
 def find_denying_brokers(roll: Roll) -> list[Incident]:
@@ -176,7 +214,7 @@ def advise_on_outside_isr(roll: Roll, on_lag: str = "") -> str:
     if state is None or not outside:
         return on_lag
     if not ids:
-        return ". ".join(filter(None, [on_lag, SLOW]))
+        return SLOW
     verb = "is" if len(ids) == 1 else "are"
     finding = f"{some_brokers(ids).capitalize()} {verb} running, but {verb} in no ISR"
     fault = _find_fault(roll, state, ids)

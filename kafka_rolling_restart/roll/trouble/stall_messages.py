@@ -5,10 +5,18 @@ import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from kafka_rolling_restart.incident import END_THIS_RUN, Incident, Instruction, Kind, Place
+from kafka_rolling_restart.incident import (
+    END_THIS_RUN,
+    Incident,
+    Instruction,
+    Kind,
+    Place,
+    in_their_places,
+)
 from kafka_rolling_restart.model.broker import Broker, counted
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.model.traffic import Stall
+from kafka_rolling_restart.roll.marker import RecoveryMarker
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.availability import some_brokers
 from kafka_rolling_restart.rules.health import UNDER_REPLICATED
@@ -61,9 +69,11 @@ def isolated_by(stalls: Sequence[Stall], state: ClusterState | None) -> list[Par
     return find_isolated(state, {stall.broker_id for stall in stalls})
 
 
-def isolation_key(partitions: Sequence[Partition]) -> str:
-    """Return the key of the warning about these, which the health check and a stall share."""
-    return f"isolated {sorted({partition.isr[0] for partition in partitions})}"
+def isolation_key(roll: Roll, partitions: Sequence[Partition]) -> str:
+    """Return the key of the warning about these, which the health check and a stall share. It
+    changes when their leader goes down, because the steps do."""
+    leaders = {partition.isr[0] for partition in partitions}
+    return f"isolated {sorted(leaders)}, down {sorted(leaders & roll.watch.absent)}"
 
 
 def settled_state(roll: Roll, stalls: Sequence[Stall]) -> ClusterState | None:
@@ -82,15 +92,31 @@ def settled_state(roll: Roll, stalls: Sequence[Stall]) -> ClusterState | None:
 
 def while_running(incident: Incident) -> Incident:
     """Return an incident for a run that is still waiting, and would react to an intervention."""
-    steps = sorted([*incident.steps, END_THIS_RUN], key=lambda step: step.place)
-    return replace(incident, steps=tuple(steps))
+    return replace(incident, steps=in_their_places([*incident.steps, END_THIS_RUN]))
+
+
+def with_fix_for_lockouts(down: Incident, marker: RecoveryMarker) -> Incident:
+    """Return the incident of brokers that may be down, with a first step for those whose lockout
+    is recorded. Their start would lock the clients out again."""
+    ids = [lockout.node.id for lockout in marker.lockouts if lockout.node.id in down.broker_ids]
+    if not ids:
+        return down
+    text = (
+        f"Clients were locked out of {some_brokers(ids)}. Before any start, make sure that the "
+        "cause has been corrected on every host"
+    )
+    return replace(down, steps=(Instruction(text, place=Place.FIX), *down.steps))
 
 
 def describe_lockout(
-    roll: Roll, stalls: Sequence[Stall], state: ClusterState | None
+    roll: Roll,
+    stalls: Sequence[Stall],
+    state: ClusterState | None,
+    still_isolated: Sequence[Partition] = (),
 ) -> list[Incident]:
     """Return the lockout of these stalls, followed by the isolation of their brokers if a stop
-    would take partitions offline. ``state`` has the ISRs, if they are known."""
+    would take partitions offline. ``state`` has the ISRs, if they are known. It does not show the
+    partitions that are ``still_isolated`` on a broker that is down or cannot be seen."""
     ids = tuple(stall.broker_id for stall in stalls)
     verb = "are"
     steps = []
@@ -105,13 +131,12 @@ def describe_lockout(
         )
         steps.append(Instruction(text, place=Place.FIRST))
     isolation = []
-    if isolated := isolated_by(stalls, state):
+    if isolated := isolated_by(stalls, state) or still_isolated:
         isolation.append(describe_isolation(roll, isolated, ids))
-        steps += isolation[0].steps
+        # The broker may also be alone in the ISR because another one has failed.
+        steps += in_their_places([*isolation[0].steps, _fix_lockout(roll, ids)])
     else:
-        if state is None or state.unknown:
-            steps.append(Instruction(CHECK_ISR))
-        steps += _lockout_steps(roll, ids)
+        steps += _lockout_steps(roll, ids, are_isrs_known=bool(state and not state.unknown))
     if not roll.marker.is_stored:
         text = "The stall could not be recorded in the cluster, so do not resume before the fix"
         steps.append(Instruction(text))
@@ -128,51 +153,85 @@ def describe_lockout(
     return [lockout, *isolation]
 
 
-def _lockout_steps(roll: Roll, ids: Sequence[int]) -> list[Instruction]:
-    """Return the steps of the guide's procedure for a lockout."""
-    condition = ", as far as min ISR allows" if len(ids) > 1 else ""
-    stops = []
+def _lockout_steps(roll: Roll, ids: Sequence[int], are_isrs_known: bool) -> list[Instruction]:
+    """Return the steps of the guide's procedure for a lockout. They also work if a person has
+    stopped or restarted the broker meanwhile."""
+    is_another_down = bool(roll.watch.absent.difference(ids))
+    condition = ", as far as min ISR allows" if len(ids) > 1 or is_another_down else ""
+    # Another broker that is down needs the fix and its start before this one can be spared.
+    stop_place = Place.IN_ORDER if is_another_down else Place.BEFORE_FIX
+    start_place = Place.IN_ORDER if is_another_down else Place.START
+    stops = [] if are_isrs_known else [Instruction(CHECK_ISR, place=stop_place)]
     starts = []
     for broker_id in ids:
         host = roll.hosts.get(broker_id)
         text = f"Stop broker {broker_id}{condition}. The outage lasts until it is stopped or fixed"
-        stops.append(Instruction(text, host.stop_by_hand if host else ""))
+        if broker_id in roll.watch.absent:
+            text = f"Make sure that broker {broker_id} is stopped, or it locks clients out again"
+        stops.append(Instruction(text, host.stop_by_hand if host else "", stop_place))
         text = f"Start broker {broker_id} again"
-        starts.append(Instruction(text, host.start_by_hand if host else ""))
+        starts.append(Instruction(text, host.start_by_hand if host else "", start_place))
     downgrade = "If the fix was a downgrade of Kafka, upgrade the clients before you resume"
-    return [*stops, Instruction(_describe_causes(roll, ids)), *starts, Instruction(downgrade)]
+    return list(in_their_places([*stops, _fix_lockout(roll, ids), *starts, Instruction(downgrade)]))
 
 
 def describe_isolation(
     roll: Roll, partitions: Sequence[Partition], stalled_ids: Sequence[int] = ()
 ) -> Incident:
-    """Return the incident of the brokers whose stop would take these partitions offline."""
+    """Return the incident of the brokers whose stop would take these partitions offline, or has
+    done so."""
     leaders = tuple(sorted({partition.isr[0] for partition in partitions}))
+    down = [broker_id for broker_id in leaders if broker_id in roll.watch.absent]
     whom = some_brokers(leaders)
+    affected = f"{counted(len(partitions), 'partition')} without a leader ({by_topic(partitions)})"
     summary = (
-        f"DO NOT STOP {whom} yet: no other replica is in sync, so a stop would leave "
-        f"{counted(len(partitions), 'partition')} without a leader ({by_topic(partitions)})"
+        f"DO NOT STOP {whom} yet: no other replica is in sync, so a stop would leave {affected}"
     )
+    if len(down) == len(leaders):
+        summary = f"{whom} MUST COME BACK: no other replica is in sync, which leaves {affected}"
+    undo = (
+        "Undo any change of the inter-broker credentials, certificate or listener on every "
+        f"host: the other brokers probably cannot authenticate to {whom} or reach it. Restore "
+        "a SCRAM password in Kafka too"
+    )
+    if not down:
+        undo += ", which ends the outage without a restart"
+    steps = [Instruction(undo, place=Place.FIX)]
+    for broker_id in down:
+        host = roll.hosts.get(broker_id)
+        text = (
+            f"Only broker {broker_id} has all records of its partitions, so do not force an "
+            "unclean leader election. If it has a process from before the fix, stop that. Then "
+            f"start broker {broker_id}"
+        )
+        steps.append(Instruction(text, host.start_by_hand if host else "", Place.START))
+    running = [broker_id for broker_id in stalled_ids or leaders if broker_id not in down]
+    steps += _restarts_after_isolation(roll, running)
+    return Incident(Kind.ISOLATED, UNDER_REPLICATED, summary, leaders, tuple(steps))
+
+
+def _restarts_after_isolation(roll: Roll, ids: Sequence[int]) -> list[Instruction]:
+    if not ids:
+        return []
     steps = [
-        Instruction(
-            "Undo any change of the inter-broker credentials, certificate or listener on every "
-            f"host: the other brokers probably cannot authenticate to {whom} or reach it. Restore "
-            "a SCRAM password in Kafka too, which ends the outage without a restart"
-        ),
         Instruction(
             "Wait until the other replicas are back in the ISR. If only a restart applies the "
             "fix, as with a certificate, do not wait: those partitions are then offline until the "
             "broker is back"
-        ),
+        )
     ]
-    for number, broker_id in enumerate(stalled_ids or leaders):
+    for number, broker_id in enumerate(ids):
         host = roll.hosts.get(broker_id)
         when = "Once that broker is back" if number else "Only then"
         text = f"{when}, restart broker {broker_id}, so that it reads the restored files. Stop it"
         steps.append(Instruction(text, host.stop_by_hand if host else ""))
         text = f"Once its process has exited, start broker {broker_id}"
         steps.append(Instruction(text, host.start_by_hand if host else ""))
-    return Incident(Kind.ISOLATED, UNDER_REPLICATED, summary, leaders, tuple(steps))
+    return steps
+
+
+def _fix_lockout(roll: Roll, ids: Sequence[int]) -> Instruction:
+    return Instruction(_describe_causes(roll, ids), place=Place.FIX)
 
 
 def _describe_causes(roll: Roll, ids: Sequence[int]) -> str:

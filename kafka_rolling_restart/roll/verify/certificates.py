@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.base import Readiness, Unchecked
-from kafka_rolling_restart.incident import Incident, Instruction, Kind
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
 from kafka_rolling_restart.model.severity import SKIP_CHECK, Fault, Moment, Severity
@@ -29,7 +29,8 @@ SUBJECT = "the TLS stores"
 NEEDS_FIX = "the certificate is not valid"
 INSTALL_VALID_CERTIFICATE = Instruction(
     "FIRST make the task or --while-stopped install a valid certificate, because a resumed roll "
-    "would spread the fault"
+    "would spread the fault",
+    place=Place.FIX,
 )
 
 

@@ -95,6 +95,10 @@ def _describe(lockout: Lockout) -> str:
     return f"an earlier run ({lockout.by}) found that {stall}"
 
 
+def is_any_in_force(roll: Roll) -> bool:
+    return bool(_in_force(roll))
+
+
 def put_stalled_first(roll: Roll) -> None:
     stalled = {lockout.node.id for lockout in _in_force(roll)}
     if stalled:
@@ -156,6 +160,8 @@ def wait_until_ended(roll: Roll) -> None:
         roll.marker.remove_lockout(lockout.node.id)
     if lockouts := _in_force(roll):
         _wait_for_traffic(roll, lockouts)
+    if roll.progress.awaits_clients:
+        roll.update_progress(awaits_clients=False)
 
 
 def end_ignored(roll: Roll) -> None:

@@ -195,7 +195,8 @@ def _never_healthy(
         advice = roll.blips.advice
     last, _ = verdicts[-1]
     incidents = _find_incidents(roll, last)
-    has_steps = bool(incidents or roll.progress.incidents or replication.find_suspicions(roll))
+    open_incidents = [*roll.progress.incidents, *left_down.find_after_failure(roll)]
+    has_steps = bool(incidents or open_incidents or replication.find_suspicions(roll))
     if roll.touched:
         advice = _join(advice, cause)
         if not advice and not has_steps:

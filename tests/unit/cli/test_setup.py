@@ -27,6 +27,17 @@ def test_future_until_gets_no_warning_and_past_until_is_rejected() -> None:
         setup_warnings("--until", "2020-01-01T00:00:00Z")
 
 
+@pytest.mark.parametrize(("second", "count"), [("page", 1), ("tell-chat", 0)])
+def test_notify_command_that_is_replaced_by_another_gets_a_warning(second, count):
+    argv = ["--bootstrap-server=127.0.0.1:1", "--dry-run", "--notify=tell-chat", "--notify", second]
+    console = CapturedOutput()
+    report = Report(console, quiet=True)
+
+    make_setup(parse(argv), argv, environ={}, ask=None, report=report).follow()
+
+    assert "".join(console.errors).count("[notify-failed]") == count
+
+
 def test_metrics_without_credentials_allow_an_unrelated_ssh_host() -> None:
     """SSH connects to broker-{id}, which may not be the host that serves the metrics.
 

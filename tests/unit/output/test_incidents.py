@@ -10,7 +10,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, Step
 from kafka_rolling_restart.output.metrics_file import MetricsFile
-from kafka_rolling_restart.output.notify import MAX_LISTED, Notifier
+from kafka_rolling_restart.output.notify import MAX_LISTED, RESEND_AFTER_S, Notifier
 from kafka_rolling_restart.output.page import PageFile
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.report_file import document
@@ -18,7 +18,7 @@ from tests.support.fakes.common import CapturedOutput, EntryRecorder, no_warning
 from tests.support.local.terminal import terminal
 from tests.support.readers.html_report import read, text_of
 from tests.support.readers.json_report import VALIDATOR
-from tests.support.samples.html_reports import ZERO, sample_run
+from tests.support.samples.html_reports import ZERO, ignore, sample_run
 from tests.support.samples.incidents import CRASH, ISOLATED
 
 RECORD = Record(Broker(1, "n1"))
@@ -56,7 +56,9 @@ def test_repeats_are_avoided_by_broker_and_kind():
 
 
 def test_steps_of_several_incidents_occur_once_and_in_their_places():
-    first, middle, last = (Instruction(place.name, place=place) for place in Place)
+    first, middle, last = (
+        Instruction(place.name, place=place) for place in (Place.FIRST, Place.IN_ORDER, Place.LAST)
+    )
     incidents = [replace(CRASH, steps=(last, middle)), replace(ISOLATED, steps=(middle, first))]
 
     assert steps_of(incidents) == (first, middle, last)
@@ -119,17 +121,19 @@ def test_suspicion_has_steps_but_is_not_listed():
 
 
 class Events(list):
-    """The events of a notifier whose clock stands still."""
+    """The events of a notifier whose clock moves only if ``now`` is set."""
 
     def __init__(self):
-        self.notifier = Notifier(sample_run(), no_warning, self._record, lambda: ZERO)
+        self.now = ZERO
+        self.problem = ""  # what the command's calls return
+        self.notifier = Notifier(sample_run(), ignore, self._record, lambda: self.now)
         self.report = Report(CapturedOutput())
         self.report.about = sample_run().cluster
         self.report.subscribers.append(self)
 
     def _record(self, event):
         self.append(json.loads(event))
-        return ""
+        return self.problem
 
     def put(self, item):
         self.notifier.take(item)
@@ -169,6 +173,30 @@ def test_incident_is_sent_again_only_if_it_has_ended_in_between():
     events.put(Outcome(0, "done"))
 
     assert [event["incidents"] for event in events] == [[], [AS_JSON], [AS_JSON], []]
+
+
+def test_open_incident_is_sent_again_until_a_call_succeeds():
+    events = Events()
+    events.put(WAITING)
+    events.problem = "the command exited with code 22"
+    events.put(DURING_INCIDENT)
+    counts = []
+
+    for problem, seconds in [("503", 1), ("503", RESEND_AFTER_S), ("", RESEND_AFTER_S), ("", 200)]:
+        events.problem = problem
+        events.now += seconds
+        events.notifier.idle()
+        counts.append(sum(bool(event["incidents"]) for event in events))
+
+    assert counts == [1, 2, 3, 3]
+
+
+def test_line_ends_with_its_code_only_once():
+    output = CapturedOutput()
+
+    Report(output).end(Outcome(4, "clients are away [clients-stalled]", "clients-stalled"))
+
+    assert "".join(output.errors).endswith(": clients are away [clients-stalled]\n")
 
 
 def test_event_text_is_the_urgent_warning_and_names_the_cluster_once():

@@ -51,6 +51,7 @@ def test_metrics_follow_a_run_from_start_to_end(tmp_path: Path) -> None:
     metrics = parse_samples(path.read_text())
     assert metrics["running"] == 1
     assert metrics["start_timestamp_seconds"] == BEGAN.timestamp()
+    assert metrics["updated_timestamp_seconds"] == pytest.approx(path.stat().st_mtime, abs=30)
     assert "last_status" not in metrics
     assert "last_success_timestamp_seconds" not in metrics
 
@@ -219,8 +220,16 @@ def test_a_broker_left_down_by_a_killed_run_is_shown_until_the_cluster_is_health
     # cluster healthy, so it shows the exit code of the successful run again.
     killed_run.replace(path, text_of_killed_run)
     later_run = open_metrics_file(path)
+    assert parse_samples(later_run.text())["incidents"] == 1
     later_run.follow(Progress(now=0, began=0, health=Health.HEALTHY))
     assert parse_samples(later_run.text())["last_status"] == SUCCESS.status
+    later_run.follow(Outcome(status=3, message="", code="window-over"))
+    assert parse_samples(later_run.text())["incidents"] == 0
+
+    # A run that fails before any health check keeps the incident for the one after it.
+    killed_run.replace(path, text_of_killed_run)
+    open_metrics_file(path, outcome=Outcome(status=3, message="", code="registry-unreachable"))
+    assert parse_samples(open_metrics_file(path).text())["incidents"] == 1
 
 
 def test_an_unexpected_error_causes_one_warning(tmp_path: Path) -> None:

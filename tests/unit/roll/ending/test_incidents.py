@@ -1,40 +1,46 @@
 """Which ends of a roll are incidents, and when an incident ends."""
 
+import re
 from dataclasses import replace
 
 import pytest
 
 from kafka_rolling_restart.errors import ExitStatus, Refused, UsageError
 from kafka_rolling_restart.incident import END_THIS_RUN, Kind
+from kafka_rolling_restart.output.metrics_file import MetricsFile
 from kafka_rolling_restart.roll.trouble import left_down
 from tests.simulation.background_load import BackgroundPartition, CutOffPartition
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.clock import FOREVER
 from tests.simulation.schedule import (
     BrokerBehaviour,
-    CommandBehaviour,
+    Fault,
+    FaultKind,
     Operator,
     Schedule,
     Signal,
-    every_attempt,
 )
 from tests.simulation.world import World
+from tests.support.samples.html_reports import ignore, sample_run
 from tests.support.worlds.crashes import crashing
 from tests.support.worlds.file_world import (
     FILE_WITHOUT_RETENTION,
     was_restarted,
     world_with_replaced_file,
 )
+from tests.support.worlds.incidents import (
+    NO_START,
+    SHORT_RUN,
+    THREE,
+    LeaderlessPartition,
+    add_partition,
+    create_topic,
+    isolation_world,
+    left_down_world,
+    lockout_world,
+    resigned_controller_world,
+)
 from tests.support.worlds.schedules import HEALTHY_BROKER, NEVER_STARTS
-
-THREE = Schedule(brokers=(HEALTHY_BROKER,) * 3, has_usable_listener=True)
-SHORT_RUN = ("--check-count=5", "--check-interval=6", "--unhealthy-time-limit=60")
-NO_START = BrokerBehaviour(start_attempts=every_attempt(CommandBehaviour(takes_effect=False)))
-
-
-class LeaderlessPartition(BackgroundPartition):
-    def isr(self, _in_sync):
-        return ()
 
 
 def kinds(incidents):
@@ -244,15 +250,8 @@ def test_lockout_pages_only_in_a_run_that_has_seen_it():
     assert (world.outcome.incidents, kinds(world.outcome.suspicions)) == ((), lockout)
 
 
-def world_with_broker_left_down():
-    world = CliWorld(replace(THREE, brokers=(NO_START, HEALTHY_BROKER, HEALTHY_BROKER)))
-    assert world.run_cli(*SHORT_RUN, "--broker-ids=1").exit_code == ExitStatus.BROKER_DOWN
-    world.registry.other_run = ""
-    return world
-
-
 def test_later_run_that_waits_for_a_broker_that_was_left_down_has_an_incident():
-    world = world_with_broker_left_down()
+    world = left_down_world()
 
     world.run_cli(*SHORT_RUN, "--broker-ids=2")
 
@@ -264,7 +263,7 @@ def test_later_run_that_waits_for_a_broker_that_was_left_down_has_an_incident():
 @pytest.mark.parametrize("error", [Refused, UsageError])
 @pytest.mark.parametrize("is_back", [False, True])
 def test_refusal_has_an_incident_while_a_broker_that_was_left_down_is_not_back(error, is_back):
-    world = world_with_broker_left_down()
+    world = left_down_world()
     if is_back:
         world.restart_by_hand(1)
 
@@ -275,3 +274,149 @@ def test_refusal_has_an_incident_while_a_broker_that_was_left_down_is_not_back(e
         raise error("no")
 
     assert kinds(refusal.value.incidents) == ([] if is_back else [(Kind.DOWN, (1,))])
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_accepted_broker_that_was_left_down_pages_at_once_only_if_the_run_fails(is_interrupted):
+    world = left_down_world(brokers=4)
+    blip = BackgroundPartition("t", (2, 4), out_of_sync=(4,))
+    add_partition(world, blip, lambda moment: moment < world.command_started_at + 15)
+    if is_interrupted:
+        world.clock.call_later(10, lambda: world._signal(Signal()))
+
+    world.run_cli(*SHORT_RUN, "--broker-ids=3", "--accept-out-of-sync=topic")
+
+    assert "is not healthy" in world.output
+    assert world.report_file.incidents == []
+    assert kinds(world.outcome.incidents) == ([(Kind.DOWN, (1,))] if is_interrupted else [])
+
+
+# A second event
+
+
+def once_open(world, action, delay_s=1.0):
+    """Call ``action`` once, after the first incident of the world's next run has opened."""
+
+    def look():
+        if world.report_file.incidents:
+            world.clock.call_later(delay_s, action)
+        else:
+            world.clock.call_later(1, look)
+
+    look()
+
+
+def test_steps_for_a_locked_out_broker_that_was_stopped_are_one_procedure():
+    world = lockout_world()
+    once_open(world, world.servers[0].terminate)
+
+    assert world.run().exit_code == ExitStatus.BROKER_DOWN
+
+    down, lockout = world.outcome.incidents
+    host = world.roll.hosts[1]
+    assert down.steps == lockout.steps
+    assert [step.command for step in down.steps[:3]] == [host.stop_by_hand, "", host.start_by_hand]
+    assert world.ending.steps[2].endswith(host.start_by_hand)
+    assert "resume the roll" in world.ending.steps[-1]
+
+    world.run_cli(*SHORT_RUN, "--broker-ids=2")
+    assert "corrected on every host" in world.ending.steps[0]
+    assert "start it" in world.ending.steps[1]
+
+
+def test_isolation_outlasts_a_follower_that_dies():
+    world = isolation_world()
+    once_open(world, lambda: world._trigger_fault(Fault(FaultKind.CRASHES, node_index=0)))
+
+    world.run()
+
+    assert (Kind.ISOLATED, (3,)) in kinds(world.outcome.incidents)
+
+
+def test_isolated_broker_outside_the_plan_gets_its_start_command_after_the_fix():
+    world = CliWorld(THREE)
+    alone = CutOffPartition("t", (3, 1, 2), (1, 2))
+    add_partition(world, alone, lambda moment: moment > world.command_started_at + 10)
+    once_open(world, world.servers[2].terminate)
+
+    world.run_cli(*SHORT_RUN, "--broker-ids=1")
+
+    undo, start = world.outcome.incidents[0].steps
+    assert (undo.command, start.command) == ("", world.roll.hosts[3].start_by_hand)
+    assert "MUST COME BACK" in world.ending.message
+
+
+def test_topic_that_is_created_during_the_suspicion_does_not_delay_the_incident():
+    world = isolation_world()
+    jvms = world.servers[2].jvms
+    new = BackgroundPartition("new", (3, 1, 2))
+    add_partition(world, new, lambda moment: len(jvms) > 1 and moment > jvms[1].started_at + 30)
+
+    world.run()
+
+    assert kinds(world.outcome.incidents) == [(Kind.ISOLATED, (3,))]
+
+
+@pytest.mark.parametrize(
+    "repaired",
+    [
+        pytest.param(CutOffPartition("t", (3, 1, 2), (2,)), id="one follower rejoins"),
+        pytest.param(BackgroundPartition("t", (3, 1, 2), (1, 2), lag=1000), id="followers fetch"),
+        pytest.param(CutOffPartition("t", (1, 3, 2), (3, 2)), id="another broker leads"),
+    ],
+)
+def test_repair_closes_an_isolation_although_a_topic_was_created(repaired):
+    world = isolation_world()
+
+    def repair():
+        create_topic(world, 3)
+        others = world.background.at
+        world.background.at = lambda moment: [
+            repaired if partition.topic == "t" else partition for partition in others(moment)
+        ]
+
+    once_open(world, repair)
+
+    assert world.run().exit_code == ExitStatus.ENDED_EARLY
+    assert kinds(world.report_file.incidents) == [(Kind.ISOLATED, (3,))]
+    assert world.outcome.incidents == ()
+
+
+def test_metadata_closes_its_incident_although_the_cluster_stays_unhealthy():
+    world = resigned_controller_world()
+
+    def repair():
+        del world.registry._kafka.client.has_metadata
+        world.check_command_fails_until = FOREVER
+
+    once_open(world, repair)
+
+    assert world.run().exit_code == ExitStatus.ENDED_EARLY
+    assert (len(world.report_file.incidents), world.outcome.incidents) == (1, ())
+
+
+def test_gauge_stays_until_the_clients_of_a_recorded_lockout_are_back(tmp_path):
+    world = lockout_world()
+    path = tmp_path / "roll.prom"
+
+    def gauges_during(*arguments):
+        file = MetricsFile(str(path), sample_run(), ignore)
+        file.take_over(path)
+        gauges = []
+
+        def follow(item):
+            file.follow(item)
+            gauges.append(int(re.search(r"incidents\{.*\} (\d)", file.text())[1]))
+
+        world.report_file.put = follow
+        world.run_cli(*arguments)
+        path.write_text(file.text())
+        return gauges
+
+    assert gauges_during(*world.arguments)[-1] == 1
+    assert set(gauges_during(*SHORT_RUN, "--broker-ids=1", "--started-before=1h")) == {1}
+    assert world.ending.code == "nothing-to-restart"
+    assert set(gauges_during(*SHORT_RUN, "--broker-ids=1")) == {1}  # a restart without the fix
+
+    world.clients._locked_out = ()
+    assert gauges_during(*SHORT_RUN, "--broker-ids=1", "--elect-preferred-leaders")[-1] == 0

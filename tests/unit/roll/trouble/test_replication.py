@@ -127,6 +127,7 @@ def test_resume_command_leaves_out_a_broker_that_is_only_slow():
     world.run_cli(*SHORT_RUN, "--broker-ids=1,2,3")
 
     assert "increase --unhealthy-time-limit" in world.ending.message
+    assert "unlikely to help" not in world.ending.message
     assert NO_ISR not in world.ending.message
     assert "--broker-ids 2,3" in world.ending.commands[0]
 
