@@ -14,7 +14,10 @@ lab     ssh             openssh-client
 lab     ps              procps
 lab     setsid          util-linux
 jdk     javac-17        openjdk-17-jdk-headless
-jq      jq              jq
+paging  jq              jq
+paging  curl            curl
+alerts  prometheus      prometheus
+alerts  prometheus-node-exporter prometheus-node-exporter
 systemd debootstrap     debootstrap
 systemd systemd-nspawn  systemd-container
 systemd nsenter         util-linux

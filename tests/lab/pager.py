@@ -10,7 +10,7 @@ from tests.support.readers import manual
 from .base import CLUSTER_TYPE, BaseLab
 from .command import PROGRAM, CompletedRun, run_printed_command
 
-MANUAL_URL = "https://pager.example.com/SECRET"
+MANUAL_URL = "https://events.pagerduty.com/v2/enqueue"
 ROLL_TIMEOUT = 600.0  # s
 
 
@@ -19,7 +19,8 @@ class Pager(HTTPServer):
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
-        self.alerts: list[dict] = []  # each has "was_running", which the script does not send
+        # the payload of each alert, and "was_running", which the script does not send
+        self.alerts: list[dict] = []
         self.syslog = ""
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
@@ -65,10 +66,11 @@ class Pager(HTTPServer):
 
 class _Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
-        alert = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        alert["was_running"] = json.loads(self.server.report.read_text())["ended"] is None
-        self.server.alerts.append(alert)
-        self.send_response(204)
+        event = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        if event["event_action"] == "trigger":
+            was_running = json.loads(self.server.report.read_text())["ended"] is None
+            self.server.alerts.append({**event["payload"], "was_running": was_running})
+        self.send_response(202)
         self.end_headers()
 
     def log_message(self, *_arguments: object) -> None:

@@ -31,7 +31,10 @@ JOB_IN_HELP = FIRST_SCREEN.partition("For cron")[2].partition(":\n")[2].partitio
 needs_jq = pytest.mark.skipif(shutil.which("jq") is None, reason="jq is not installed")
 each_job = pytest.mark.parametrize(
     "job",
-    [*manual.cron_jobs(), JOB_IN_HELP],
+    [
+        pytest.param(job, marks=[needs_jq] if "roll-and-page" in job else [])
+        for job in (*manual.cron_jobs(), JOB_IN_HELP)
+    ],
     ids=["monthly", "weekly", "weekly with a pager", "nightly", "--help"],
 )
 
@@ -92,6 +95,7 @@ def test_failed_dry_run_cancels_the_monthly_roll(run_job):
     assert run_job(manual.cron_job("patch-cluster"), dry_run_exit_code=3) == []
 
 
+@needs_jq
 def test_job_pages_if_a_broker_may_be_down(run_job):
     job = manual.cron_job("roll-and-page")
     exit_codes = (0, 1, 2, 3, 4, 5, 6, 130, 137)

@@ -44,6 +44,7 @@ node_exporter: --collector
 systemctl: --all
 journalctl: --since
 jq: --arg
+curl: --retry --retry-connrefused --retry-delay --retry-max-time
 ansible-playbook: --limit
 docker and podman: --format --rm --stop-timeout --tail --volumes
 Kafka's own tools: --command-config

@@ -1,8 +1,9 @@
 """Access to the documentation: README.rst and the pages in docs/."""
 
 import re
+import textwrap
 from collections.abc import Iterator
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
@@ -55,6 +56,12 @@ def recipe_block(phrase: str, name: str = "recipes.rst") -> str:
     blocks = ("\n".join(block).strip() for block in literal_blocks(page(name)))
     (text,) = (block for block in blocks if phrase in block)
     return f"{text}\n"
+
+
+def alert_rules() -> str:
+    """Return the rules for Prometheus, as YAML."""
+    rest = page("monitoring.rst").partition(".. code-block:: yaml\n")[2].splitlines(keepends=True)
+    return textwrap.dedent("".join(takewhile(lambda line: line.startswith((" ", "\n")), rest)))
 
 
 def cron_jobs() -> list[str]:

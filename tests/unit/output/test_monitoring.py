@@ -4,8 +4,9 @@ import json
 import os
 import shutil
 import subprocess
-import textwrap
-from itertools import takewhile
+import threading
+from dataclasses import replace
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -13,16 +14,19 @@ import pytest
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.output.incidents import as_json
 from kafka_rolling_restart.output.metrics_file import MetricsFile
+from tests.support.effort import IS_FULL
 from tests.support.readers import manual
 from tests.support.samples.html_reports import ignore, sample_run
 from tests.support.samples.incidents import CRASH, ISOLATED
 
-CHAT_HOOK, PAGER_HOOK, SILENCE_HOOK, LAG_CHECK, ALERT_CHECK = (
+CHAT_HOOK, PAGER_HOOK, WRAPPER, SILENCE_HOOK, LAG_CHECK, ALERT_CHECK = (
     "\n".join(block)
     for name in ("monitoring.rst", "choose.rst")
     for block in manual.literal_blocks(manual.page(name))
     if block[0] == "#!/bin/sh" and block[1] != "check() {"  # test_readme.py runs the Nagios wrapper
 )
+PAGER_URL = "https://events.pagerduty.com/v2/enqueue"
+ALERT = {"routing_key": "SECRET", "dedup_key": "kafka-rolling-restart main"}
 FAKE_CURL = """\
 #!/bin/sh
 echo "$@" >"$REQUEST.arguments"
@@ -55,13 +59,7 @@ def test_promtool_accepts_the_metrics() -> None:
 @needs_promtool
 def test_documented_alert_rules_are_valid(tmp_path: Path) -> None:
     rules = tmp_path / "rules.yaml"
-    following_lines = (
-        manual.page("monitoring.rst")
-        .partition(".. code-block:: yaml\n")[2]
-        .splitlines(keepends=True)
-    )
-    block = takewhile(lambda line: line.startswith((" ", "\n")), following_lines)
-    rules.write_text(textwrap.dedent("".join(block)))
+    rules.write_text(manual.alert_rules())
     completed = promtool("rules", str(rules))
 
     assert completed.returncode == 0, completed
@@ -103,18 +101,101 @@ def test_documented_chat_hook_posts_the_event_text(tmp_path: Path) -> None:
     [
         (None, [ISOLATED, CRASH], ISOLATED.summary),
         (4, [CRASH], CRASH.summary),
+        (4, [replace(CRASH, summary="long " * 300)], "long " * 300),
         (1, [], "internal error, check every broker"),
-        *((status, [], None) for status in (None, 0, 3, 4)),
     ],
+    ids=["running", "ended", "long", "bug"],
 )
-def test_documented_pager_hook_fires_only_for_an_incident_or_a_bug(
+def test_documented_pager_hook_triggers_for_an_incident_or_a_bug(
     status, incidents, summary, tmp_path
 ):
     event = {"cluster": "main", "host": "here", "status": status, "incidents": as_json(incidents)}
 
-    alert = posted_by_hook(PAGER_HOOK, event, tmp_path)
+    assert posted_by_hook(PAGER_HOOK, event, tmp_path) == {
+        **ALERT,
+        "event_action": "trigger",
+        "payload": {
+            "summary": f"main: {summary}"[:1024],
+            "source": "here",
+            "severity": "critical",
+            "custom_details": {"incidents": event["incidents"]},
+        },
+    }
 
-    assert (alert and alert["summary"]) == (summary and f"main: {summary}")
+
+@needs_jq
+@pytest.mark.parametrize(
+    ("status", "code"), [(None, None), (0, "nothing-to-restart"), (0, "done"), (4, "window-over")]
+)
+def test_documented_pager_hook_resolves_only_after_a_finished_roll(status, code, tmp_path):
+    event = {"cluster": "main", "host": "here", "status": status, "code": code, "incidents": []}
+
+    expected = {**ALERT, "event_action": "resolve"} if code == "done" else None
+    assert posted_by_hook(PAGER_HOOK, event, tmp_path) == expected
+
+
+def install_receivers(home, **programs):
+    """Install the chat and pager scripts in ~/bin, and return their environment."""
+    (home / "bin").mkdir()
+    env = install_programs(home / "bin", **{"tell-chat": CHAT_HOOK, "page": PAGER_HOOK, **programs})
+    return {**env, "HOME": str(home)}
+
+
+@needs_jq
+@pytest.mark.skipif(not IS_FULL or not shutil.which("curl"), reason="curl waits 1 s to retry")
+def test_documented_test_events_page_despite_a_503_and_then_resolve(tmp_path):
+    bodies = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self):
+            bodies.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+            self.send_response(503 if len(bodies) == 1 else 202)
+            self.end_headers()
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        assert PAGER_URL in PAGER_HOOK
+        page = PAGER_HOOK.replace(PAGER_URL, f"http://127.0.0.1:{server.server_port}/")
+        commands = manual.recipe_block('"code": "done"', "monitoring.rst")
+        subprocess.run(
+            ["sh", "-ec", commands], env=install_receivers(tmp_path, page=page), check=True
+        )
+        server.shutdown()
+
+    assert [body["event_action"] for body in bodies] == ["trigger", "trigger", "resolve"]
+    assert len({body["dedup_key"] for body in bodies}) == 1
+
+
+@needs_jq
+@pytest.mark.parametrize("failing", ["nobody", "chat", "pagerduty"])
+def test_documented_wrapper_reaches_both_receivers_and_fails_if_one_does(failing, tmp_path):
+    curl = f'#!/bin/sh\necho "$@" >>"$REQUEST"\ncase "$*" in *{failing}.*) exit 22 ;; esac\n'
+    env = install_receivers(tmp_path, curl=curl)
+    event = {**BROKER_DOWN_EVENT, "cluster": "main", "incidents": as_json([CRASH])}
+
+    completed = subprocess.run(
+        ["sh", "-c", WRAPPER], input=json.dumps(event), text=True, env=env, check=False
+    )
+
+    assert len(Path(env["REQUEST"]).read_text().splitlines()) == 2
+    assert (completed.returncode == 0) is (failing == "nobody")
+
+
+@pytest.mark.parametrize(
+    "script",
+    [CHAT_HOOK, PAGER_HOOK, SILENCE_HOOK, manual.recipe_block("logger -p", "automation.rst")],
+    ids=["chat", "pager", "silence", "cron"],
+)
+def test_documented_script_fails_without_jq(script, tmp_path):
+    env = {"PATH": str(tmp_path), "HOME": str(tmp_path)}
+
+    completed = subprocess.run(
+        ["/bin/sh", "-c", script], input="{}", capture_output=True, text=True, env=env, check=False
+    )
+
+    assert completed.returncode != 0
+    (line,) = completed.stderr.splitlines()  # so no later command was tried
+    assert "jq" in line
 
 
 @needs_jq
@@ -133,7 +214,7 @@ def test_documented_silence_hook_acts_only_on_the_begin_event(tmp_path: Path) ->
     assert silence["endsAt"] > silence["startsAt"]
     assert silence["matchers"] == [
         {"name": "alertname", "value": "KafkaUnderReplicatedPartitions", "isRegex": False},
-        {"name": "cluster", "value": "main", "isRegex": False},
+        {"name": "job", "value": "kafka-us-east", "isRegex": False},
     ]
     assert posted_by_hook(SILENCE_HOOK, {**begin_event, "event": "end"}, tmp_path) is None
 
