@@ -40,7 +40,7 @@ class OutOfSync:
         self._fenced: frozenset[int] = frozenset()
         self._unregistered: frozenset[int] = frozenset()  # see `treat_as_down`
         self._rejoined: frozenset[int] = frozenset()  # restarted, and fully in sync once since
-        self._lone_leaders = LoneLeaders()
+        self._lone_leaders = LoneLeaders(registry)
         self._grace = ReplicaGrace()
         self._drops = BrokerDrops()
         self._min_isr: dict[str, int] = {}  # of the topics that have been in grace
@@ -60,7 +60,7 @@ class OutOfSync:
         """
         if not state.shows_partitions:
             return state
-        state = replace(state, without_followers=self._lone_leaders.note(state, self.down))
+        state = replace(state, without_followers=self._lone_leaders.note(state))
         if self._accepted is None:
             self._accepted = out_of_sync.accepted_now(state, rule.accepted)
         self._fenced = state.fenced

@@ -17,6 +17,7 @@ from kafka_rolling_restart.model.cluster_state import (
     Placement,
     Quorum,
     ReplicaId,
+    Topic,
 )
 from kafka_rolling_restart.model.membership import ListenerStatus, Membership
 from kafka_rolling_restart.model.traffic import Leader, PartitionId
@@ -153,6 +154,9 @@ class Registry(Protocol):
 
     def min_in_sync(self, topics: Sequence[str]) -> Mapping[str, int]:
         """Return min.insync.replicas of these topics, where known. Never raises."""
+
+    def replicas(self, topics: Sequence[str]) -> Sequence[Topic]:
+        """Return those of these topics that exist, or none if that is unknown. Never raises."""
 
     def leftover_throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
         """Return the replication throttles of those topics that were not being reassigned at the

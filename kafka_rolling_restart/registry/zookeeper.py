@@ -389,6 +389,9 @@ class ZooKeeper:
     def min_in_sync(self, topics: Sequence[str]) -> Mapping[str, int]:
         return self._kafka.min_in_sync(topics)
 
+    def replicas(self, topics: Sequence[str]) -> Sequence[Topic]:
+        return self._kafka.replicas(topics)
+
     def leftover_throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
         return self._kafka.leftover_throttles(topics)
 

@@ -69,7 +69,8 @@ def metadata_steps(state: ClusterState, if_denied: str) -> tuple[Instruction, ..
         text = "If it has stopped working, elect another controller"
         if state.new_controller_needs:
             text += f" ({state.new_controller_needs})"
-        steps.append(Instruction(text, state.new_controller_command, Place.FIX))
+        # before any stop, because a controlled shutdown needs a controller
+        steps.append(Instruction(text, state.new_controller_command, Place.BEFORE_FIX))
     return (*steps, Instruction(if_denied, place=Place.FIX))
 
 

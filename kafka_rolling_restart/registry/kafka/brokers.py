@@ -294,6 +294,16 @@ class Brokers:
     ) -> Mapping[str, int]:
         return self.client.minimums(address, topics, timeout).by_topic
 
+    def replicas(self, topics: Sequence[str]) -> Sequence[Topic]:
+        def ask(address: Address, timeout: float) -> Sequence[Topic]:
+            return self.client.replicas(address, topics, timeout)
+
+        try:
+            return first_response(self.all_addresses(), ask, self.timeout, self.clock)
+        except RegistryUnavailable:
+            LOG.debug("the replicas are unknown", exc_info=True)
+            return ()
+
     def running_settings(self, node_id: int) -> RunningSettings:
         if node_id not in self.addresses:
             raise NoListener("the broker does not have the listener that this run uses")

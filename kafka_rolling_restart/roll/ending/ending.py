@@ -36,7 +36,11 @@ from kafka_rolling_restart.roll.losses.leave_stopped import store_losses
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA, data_loss_error
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.trouble import left_down, replication
-from kafka_rolling_restart.roll.trouble.stall_messages import STALLED, with_fix_for_lockouts
+from kafka_rolling_restart.roll.trouble.stall_messages import (
+    STALLED,
+    after_other_starts,
+    with_fix_for_lockouts,
+)
 from kafka_rolling_restart.roll.verify import open_checks
 from kafka_rolling_restart.roll.verify.rejoin import RejoinCheck
 from kafka_rolling_restart.roll.waiting import lockouts
@@ -65,8 +69,11 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     if not final.may_be_down and not isinstance(ended_by, (BrokerDown, Interrupted)):
         with roll.surviving_bugs():
             _dismiss_remaining_guards(roll, final)
-    incidents = _lasting_incidents(roll, ended_by)
-    suspicions = _find_suspicions(roll, ended_by, final)
+    down = {node.id for node in final.may_be_down}
+    incidents = [after_other_starts(item, down) for item in _lasting_incidents(roll, ended_by)]
+    suspicions = [
+        after_other_starts(item, down) for item in _find_suspicions(roll, ended_by, final)
+    ]
     outcome = conclude(ended_by, final, roll.hosts, roll.command_for, incidents, suspicions)
     outcome = _with_fixes_before_starts(roll, final, outcome)
     with roll.surviving_bugs():

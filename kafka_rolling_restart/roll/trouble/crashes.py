@@ -282,8 +282,11 @@ def _describe_crash(roll: Roll, node: Broker, cause: Cause, crashed: HostProcess
     text = "If a change is the cause, the other nodes may crash too, so find the cause first"
     if roll.progress.left:
         text += ": a resumed run continues even if the cause remains"
-    text += ". Correct it on every host, and roll the nodes that already run with it again"
-    steps = (read_logs, Instruction(text, place=Place.FIX))
+    fix = Instruction(f"{text}. Correct it on every host", place=Place.FIX)
+    roll_again = Instruction(
+        "Then roll the nodes that already run with that change again", place=Place.LAST
+    )
+    steps = (read_logs, fix, roll_again)
     return Incident(Kind.CRASH, FAILED_AGAIN, f"{node} {PROBLEMS[cause]}", (node.id,), steps)
 
 

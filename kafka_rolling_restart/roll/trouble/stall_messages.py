@@ -2,7 +2,7 @@
 
 import re
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
 from kafka_rolling_restart.incident import (
@@ -108,6 +108,22 @@ def with_fix_for_lockouts(down: Incident, marker: RecoveryMarker) -> Incident:
     return replace(down, steps=(Instruction(text, place=Place.FIX), *down.steps))
 
 
+def after_other_starts(incident: Incident, down_ids: Collection[int]) -> Incident:
+    """Return a lockout that stops its brokers only once the others that are down are back. Return
+    any other incident unchanged."""
+    are_only_others_down = bool(down_ids) and set(incident.broker_ids).isdisjoint(down_ids)
+    postponed = (Place.BEFORE_FIX, Place.START)
+    has_stop = any(step.place is Place.BEFORE_FIX for step in incident.steps)
+    if incident.kind is not Kind.LOCKOUT or not are_only_others_down or not has_stop:
+        return incident
+    wait = Instruction("Wait until the brokers that were down are back in the ISR")
+    steps = [
+        replace(step, place=Place.IN_ORDER) if step.place in postponed else step
+        for step in incident.steps
+    ]
+    return replace(incident, steps=in_their_places([wait, *steps]))
+
+
 def describe_lockout(
     roll: Roll,
     stalls: Sequence[Stall],
@@ -158,19 +174,16 @@ def _lockout_steps(roll: Roll, ids: Sequence[int], are_isrs_known: bool) -> list
     stopped or restarted the broker meanwhile."""
     is_another_down = bool(roll.watch.absent.difference(ids))
     condition = ", as far as min ISR allows" if len(ids) > 1 or is_another_down else ""
-    # Another broker that is down needs the fix and its start before this one can be spared.
-    stop_place = Place.IN_ORDER if is_another_down else Place.BEFORE_FIX
-    start_place = Place.IN_ORDER if is_another_down else Place.START
-    stops = [] if are_isrs_known else [Instruction(CHECK_ISR, place=stop_place)]
+    stops = [] if are_isrs_known else [Instruction(CHECK_ISR, place=Place.BEFORE_FIX)]
     starts = []
     for broker_id in ids:
         host = roll.hosts.get(broker_id)
         text = f"Stop broker {broker_id}{condition}. The outage lasts until it is stopped or fixed"
         if broker_id in roll.watch.absent:
             text = f"Make sure that broker {broker_id} is stopped, or it locks clients out again"
-        stops.append(Instruction(text, host.stop_by_hand if host else "", stop_place))
+        stops.append(Instruction(text, host.stop_by_hand if host else "", Place.BEFORE_FIX))
         text = f"Start broker {broker_id} again"
-        starts.append(Instruction(text, host.start_by_hand if host else "", start_place))
+        starts.append(Instruction(text, host.start_by_hand if host else "", Place.START))
     downgrade = "If the fix was a downgrade of Kafka, upgrade the clients before you resume"
     return list(in_their_places([*stops, _fix_lockout(roll, ids), *starts, Instruction(downgrade)]))
 

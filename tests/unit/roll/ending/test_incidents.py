@@ -324,6 +324,61 @@ def test_steps_for_a_locked_out_broker_that_was_stopped_are_one_procedure():
     assert "start it" in world.ending.steps[1]
 
 
+def step_commands(world):
+    return [step.command for step in world.outcome.steps if step.command]
+
+
+def test_locked_out_broker_is_stopped_only_after_a_restarted_one_that_has_died_is_back():
+    world = CliWorld(replace(THREE, has_clients=True, locked_out=(2,), replication_factor=3))
+    once_open(world, lambda: world.servers[0].crash(world.servers[0].jvm))
+    once_open(world, lambda: world._signal(Signal()), delay_s=3)
+
+    world.run_cli(*SHORT_RUN, "--watch-clients", "--broker-ids=1,2,3")
+
+    first, second = world.roll.hosts[1], world.roll.hosts[2]
+    assert step_commands(world) == [first.start_by_hand, second.stop_by_hand, second.start_by_hand]
+    assert "on every host" in world.outcome.steps[0].text
+
+
+def test_death_of_an_untouched_broker_does_not_postpone_the_stop_that_ends_a_lockout():
+    world = CliWorld(
+        replace(THREE, brokers=(HEALTHY_BROKER,) * 6, has_clients=True, locked_out=(1,))
+    )
+    once_open(world, lambda: world.servers[3].crash(world.servers[3].jvm))
+
+    world.run_cli(*SHORT_RUN, "--watch-clients", "--broker-ids=1,2")
+
+    assert world.outcome.steps[0].command == world.roll.hosts[1].stop_by_hand
+    assert "as far as min ISR allows" in world.outcome.steps[0].text
+
+
+@pytest.mark.parametrize("is_deleted", [True, False])
+def test_partition_that_is_no_longer_behind_ends_an_isolation_unless_it_was_deleted(is_deleted):
+    world = isolation_world()
+    second = CutOffPartition("second", (3, 1, 2), (1, 2))
+    add_partition(
+        world,
+        second,
+        lambda _moment: was_restarted(world.servers[2]) and not world.report_file.incidents,
+    )
+    if not is_deleted:
+        add_partition(
+            world,
+            replace(second, out_of_sync=()),
+            lambda _moment: bool(world.report_file.incidents),
+        )
+    add_partition(
+        world,
+        BackgroundPartition("new", (3, 1, 2)),
+        lambda _moment: bool(world.report_file.incidents),
+    )
+
+    world.run()
+
+    assert kinds(world.report_file.incidents) == [(Kind.ISOLATED, (3,))]
+    assert bool(world.outcome.incidents) is is_deleted
+
+
 def test_isolation_outlasts_a_follower_that_dies():
     world = isolation_world()
     once_open(world, lambda: world._trigger_fault(Fault(FaultKind.CRASHES, node_index=0)))
