@@ -3,7 +3,7 @@
 The step is detected without reading the tool's output, for example from a host's call log, from
 JMXProxy requests, or from a file that a task creates.
 
-The quick cells run in a terminal with the live view, and the others without a terminal.
+The key cells run in a terminal with the live view, and the others without a terminal.
 """
 
 import resource

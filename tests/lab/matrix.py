@@ -92,16 +92,16 @@ NOT_APPLICABLE = {
     "c": "no command runs over SSH at this step, so there is nothing to cut",
 }
 
-# The most informative cells, which are marked `quick` and take less than 4 minutes in total. They
-# run in a terminal with the live view, as do the cells with the same names in the other table.
-QUICK_CELLS = """
+# The most informative cells, which run in a terminal with the live view, as do the cells with the
+# same names in the other table.
+KEY_CELLS = """
 sigint-pre-stop sighup-post-stop second-signal-post-stop sigkill-stop
 stop-fails-stop other-killed-stop metrics-stale-between
 zookeeper-10s-start ssh-refused-first-wait ssh-cut-stop stdout-closed-stop disk-full-stop
 jvm-exits-start
 """
 
-KRAFT_QUICK_CELLS = """
+KRAFT_KEY_CELLS = """
 sigint-stop other-killed-pre-stop quorum-10s-post-stop
 """
 
@@ -129,7 +129,7 @@ class Cell:
     @property
     def is_live(self) -> bool:
         """Whether the run has a terminal, and shows the live view."""
-        return self.name in f"{QUICK_CELLS}{KRAFT_QUICK_CELLS}".split()
+        return self.name in f"{KEY_CELLS}{KRAFT_KEY_CELLS}".split()
 
     @property
     def plan(self) -> tuple[int, ...]:

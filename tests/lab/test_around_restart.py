@@ -14,7 +14,6 @@ from tests.support.readers.json_report import HEALTH_VALIDATOR
 from .base import BaseLab
 from .command import ExitCode
 
-pytestmark = pytest.mark.quick
 HOOKS = ("--before-stop", "--while-stopped", "--after-start")
 
 

@@ -15,8 +15,6 @@ from .host_scripts.process import LAUNCH_SCRIPT
 from .jars import fetch_jars
 from .kraft import KraftLab
 
-pytestmark = pytest.mark.quick
-
 
 @pytest.mark.parametrize(
     ("command", "extra_arguments", "expected_error"),

@@ -28,8 +28,6 @@ from .kraft import Acl, KraftLab
 from .lab import Lab
 from .producer import Producer
 
-pytestmark = pytest.mark.quick
-
 STEP_TIMEOUT = 60.0  # s to wait for a run to reach a step
 # With this interval, the run holds the lock but stops no broker during the test.
 SLOW_CHECKS = ("--check-interval", "60")

@@ -29,9 +29,9 @@ from .host_scripts.process import wait_until
 from .kraft import KraftLab
 from .lab import Lab
 from .matrix import (
-    KRAFT_QUICK_CELLS,
+    KEY_CELLS,
+    KRAFT_KEY_CELLS,
     KRAFT_TABLE,
-    QUICK_CELLS,
     ZOOKEEPER_TABLE,
     Cell,
     Outcome,
@@ -57,16 +57,11 @@ class Stop(NamedTuple):
     time: float
 
 
-def cell_params(table: str, quick_cells: Sequence[str]) -> list[object]:
-    return [
-        pytest.param(
-            cell, id=cell.name, marks=[pytest.mark.quick] if cell.name in quick_cells else []
-        )
-        for cell in cells(table)
-    ]
+def cell_params(table: str) -> list[object]:
+    return [pytest.param(cell, id=cell.name) for cell in cells(table)]
 
 
-@pytest.mark.parametrize("cell", cell_params(ZOOKEEPER_TABLE, QUICK_CELLS.split()))
+@pytest.mark.parametrize("cell", cell_params(ZOOKEEPER_TABLE))
 def test_fault_has_the_expected_outcome_with_zookeeper(
     lab: Lab, tmp_path: Path, cell: Cell
 ) -> None:
@@ -78,9 +73,9 @@ def test_fault_has_the_expected_outcome_with_zookeeper(
 
 # These cells need JMXProxy to hold the run at their step.
 JMXPROXY_ONLY_CELLS = "metrics-stale-between ssh-refused-first-wait"
-# The quick cells, plus a few that depend heavily on how a broker's state is detected.
+# The key cells, plus a few that depend heavily on how a broker's state is detected.
 METRICS_SOURCE_CELLS = [
-    *(name for name in QUICK_CELLS.split() if name not in JMXPROXY_ONLY_CELLS.split()),
+    *(name for name in KEY_CELLS.split() if name not in JMXPROXY_ONLY_CELLS.split()),
     "other-killed-pre-stop",
     "other-frozen-stop",
     "start-fails-post-stop",
@@ -102,7 +97,7 @@ def test_fault_has_the_expected_outcome_with_each_metrics_source(
     assert_expected_outcome(fault_run, result, "--metrics", source)
 
 
-@pytest.mark.parametrize("cell", cell_params(KRAFT_TABLE, KRAFT_QUICK_CELLS.split()))
+@pytest.mark.parametrize("cell", cell_params(KRAFT_TABLE))
 def test_fault_has_the_expected_outcome_with_kraft(
     kraft_lab: KraftLab, tmp_path: Path, cell: Cell
 ) -> None:
@@ -152,12 +147,12 @@ def test_matrix_covers_every_fault_at_every_step(table: str, faults: set[str]) -
 
 
 @pytest.mark.parametrize(
-    ("table", "quick_cells"),
-    [(ZOOKEEPER_TABLE, QUICK_CELLS), (KRAFT_TABLE, KRAFT_QUICK_CELLS)],
+    ("table", "key_cells"),
+    [(ZOOKEEPER_TABLE, KEY_CELLS), (KRAFT_TABLE, KRAFT_KEY_CELLS)],
     ids=["ZooKeeper", "KRaft"],
 )
-def test_quick_cells_exist_in_the_matrix(table: str, quick_cells: str) -> None:
-    assert set(quick_cells.split()) <= {cell.name for cell in cells(table)}
+def test_key_cells_exist_in_the_matrix(table: str, key_cells: str) -> None:
+    assert set(key_cells.split()) <= {cell.name for cell in cells(table)}
 
 
 def test_stop_during_the_downtime_of_another_broker_is_detected() -> None:

@@ -3,8 +3,6 @@
 import re
 from contextlib import ExitStack
 
-import pytest
-
 from tests.support.clusters.lab_rolls import QUICK_CHECKS, ROLL_TIMEOUT, STEP_TIMEOUT, wait_for_call
 from tests.support.readers.html_report import text_of
 
@@ -14,8 +12,6 @@ from .fault_matrix_run import STOP
 from .ssh_files import KEY
 from .ssh_harness import Agent
 from .terminal import LiveRun
-
-pytestmark = pytest.mark.quick
 
 
 def assert_sound_roll_shows_no_problem(lab):

@@ -20,6 +20,11 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError(problem)
 
 
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Keep these tests on one worker. Only one fleet can exist, so a second one would only wait."""
+    item.add_marker(pytest.mark.xdist_group("systemd"))
+
+
 @pytest.fixture(scope="session")
 def systems() -> Iterator[Fleet]:
     with Fleet() as fleet:
