@@ -9,6 +9,7 @@ from contextlib import ExitStack
 import pytest
 
 from kafka_rolling_restart.rules.traffic_sample import OFFSETS_TOPIC, coordinator_partition
+from tests.support.clusters.reports import AS_JSON, report_in, report_of
 
 from .cache import on_labs
 from .command import ExitCode, run_printed_command
@@ -104,15 +105,29 @@ def test_client_lockout_is_limited_to_one_broker_until_it_is_fixed(kraft_lab: Kr
 
 
 @pytest.mark.usefixtures("applications")
-def test_lockout_pages(kraft_lab: KraftLab, pager) -> None:
+def test_lockout_pages_and_prints_the_steps_of_its_report(kraft_lab: KraftLab, pager) -> None:
+    """This is the one real test of the layout of the last lines."""
     bad_settings = {host: other_sasl_mechanism(host) for host in kraft_lab.hosts}
-    options = "--watch-clients --check-count 6 --unhealthy-time-limit 30"
+    options = "--watch-clients --check-count 9 --check-interval 5 --unhealthy-time-limit 30"
     with misconfigured(kraft_lab, bad_settings):
         stopped = pager.run_job(kraft_lab, options, ExitCode.ENDED_EARLY)
         pager.assert_paged("clients are LOCKED OUT of broker")
 
+    report = report_in(pager.report)
+    expected = []
+    for number, (text, command) in enumerate(report.steps, 1):
+        expected += (
+            [f"# {number}. {text}:", f"#    {command}"] if command else [f"# {number}. {text}"]
+        )
+    message, *steps, resume_step, command = stopped.stderr.splitlines()[-len(expected) - 3 :]
+    assert f" ERROR main/main: {report.fields['incidents'][0]['summary']}. " in message
+    assert message.count(f"[{STALLED}]") == 1
+    assert steps == expected
+    assert resume_step.startswith(f"# {len(report.steps) + 1}. ")
+    assert [command] == [report.resume] == report.commands
+
     # This also clears the recorded lockout for the next test.
-    resume = f"{stopped.commands[-1]} --check-interval 1"
+    resume = f"{report.resume} --check-interval 1"
     assert run_printed_command(resume, kraft_lab.env, ROLL_TIMEOUT).exit_code == 0
 
 
@@ -147,7 +162,14 @@ def test_lockout_of_one_group_stops_at_the_first_broker_and_the_roll_resumes(
     not affected."""
     hosts = hosts_with_coordinator_later(kraft_lab, "billing")
     order = ",".join(str(host.id) for host in hosts)
-    arguments = ("-t", "lab", "--no-confirm", "--watch-clients", "--unhealthy-time-limit", "60")
+    arguments = (
+        "-t",
+        "lab",
+        "--no-confirm",
+        "--watch-clients",
+        "--unhealthy-time-limit=45",
+        AS_JSON,
+    )
 
     with misconfigured(kraft_lab, {host: wrong_advertised_port(host) for host in hosts}):
         held = kraft_lab.run(*arguments, "--broker-ids", order, timeout=ROLL_TIMEOUT)
@@ -157,13 +179,15 @@ def test_lockout_of_one_group_stops_at_the_first_broker_and_the_roll_resumes(
         assert "commits of consumer group billing stopped" in held.output
         assert kraft_lab.observer.nodes_with_new_pid() == [hosts[0].id]
 
-        stop_command = re.search(r"1\. Stop it \(`(.*?)`\)", held.output)[1]
+        report = report_of(held)
+        assert report.incidents == [(STALLED, [hosts[0].id])]
+        stop_command, _start_command = report.step_commands
         assert run_printed_command(stop_command, kraft_lab.env).exit_code == 0
 
-    # Leaving `misconfigured` restored the files and started the broker, which are steps 2 and 3.
-    resume_arguments = shlex.split(held.commands[-1])
-    resume_arguments = resume_arguments[resume_arguments.index("-t") :]
-    resumed = kraft_lab.run(*resume_arguments, timeout=2 * ROLL_TIMEOUT)
+    # Leaving `misconfigured` restored the files and started the broker, which are the next steps.
+    resumed = run_printed_command(
+        f"{report.resume} --check-interval=2", kraft_lab.env, ROLL_TIMEOUT
+    )
 
     print(resumed.output)
     assert resumed.exit_code == 0

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.clusters.lab_edits import MANUAL_CONNECTION, edit, run
 from tests.support.clusters.lab_rolls import assert_no_data_loss, followers_of
-from tests.support.clusters.reports import report_in
+from tests.support.clusters.reports import AS_JSON, report_in, report_of
 from tests.support.readers.manual import recipe_block
 
 from .base import TOPIC
@@ -92,7 +92,7 @@ def test_advice_ends_the_outage_after_a_password_was_changed_in_place(boot, opti
         lab.add_user("kafka", "new-secret", acls=())
         edit(lab.hosts, "old-secret", "new-secret")
 
-        first_run = lab.launch("-t", "lab", "--no-confirm", "--broker-ids", order, *WATCH)
+        first_run = lab.launch("-t", "lab", "--no-confirm", "--broker-ids", order, *WATCH, AS_JSON)
         first_run.wait_for("DO NOT STOP", ROLL_TIMEOUT)
         first_run.send(signal.SIGINT)
         interrupted = first_run.finish(ROLL_TIMEOUT)
@@ -110,13 +110,14 @@ def test_advice_ends_the_outage_after_a_password_was_changed_in_place(boot, opti
         edit(lab.hosts, "new-secret", "old-secret")
         lab.wait_healthy()
         with Producer(lab.broker_list, TOPIC) as producer:
-            stop, start = re.findall("^#    (.*)", interrupted.stderr, re.MULTILINE)
+            report = report_of(interrupted)
+            stop, start = report.step_commands
             assert run_printed_command(stop, lab.env).exit_code == 0
             wait_for("the broker has exited", lambda: not first.is_up(), 60)
             assert leader_ids(lab) == {host.id for host in hosts[1:]}
             assert run_printed_command(start, lab.env).exit_code == 0
             lab.wait_healthy()
-            resumed = run_printed_command(interrupted.commands[-1], lab.env, ROLL_TIMEOUT)
+            resumed = run_printed_command(report.resume, lab.env, ROLL_TIMEOUT)
             produced = producer.finish()
 
     assert resumed.exit_code == 0, resumed.output
@@ -281,10 +282,16 @@ def test_certificate_without_the_address_of_its_voter_is_refused_and_the_fix_rol
 
 def test_task_that_installs_such_a_certificate_stops_the_roll_at_the_first_controller(boot):
     lab = boot(SecuredLab)
-    renewed = lab.authority.issue("node", "localhost")
+    renewed = lab.authority.issue("node", "localhost").replace(lab.directory / "renewed.pem")
 
     command = f"""--while-stopped 'cp {renewed} "$LAB_HOST/key.pem"'"""
-    result = run(lab, f"--roles controllers {command}", ExitCode.ENDED_EARLY)
+    report = report_of(run(lab, f"--roles controllers {command} {AS_JSON}", ExitCode.ENDED_EARLY))
 
-    assert result.code == "certificate-not-valid"
-    assert len(lab.observer.nodes_with_new_pid()) == 1
+    (first,) = lab.observer.nodes_with_new_pid()
+    assert report.incidents == [("certificate-not-valid", [first])]
+
+    # The only step is to make the command install a valid certificate.
+    lab.authority.issue("node", *(voter.address for voter in lab.voters)).replace(renewed)
+    resumed = run_printed_command(report.resume, lab.env, ROLL_TIMEOUT)
+    assert resumed.exit_code == 0, resumed.output
+    assert lab.observer.nodes_with_new_pid() == [voter.id for voter in lab.voters]

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
-from tests.support.readers.last_lines import ending_of
+from tests.support.clusters.reports import AS_JSON, report_of
 
 from .base import TOPIC
 from .command import ExitCode, run_printed_command
@@ -20,6 +20,7 @@ from .lab import Lab
 from .producer import Producer
 
 ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
+WITH_REPORT = (*ARGUMENTS, AS_JSON)
 LOSES_DATA = "restart-loses-data"
 UNREPLICATED_TOPIC = "single"
 RECORDS = 3000
@@ -66,18 +67,17 @@ def swap_command(lab):
 
 
 def follow_recovery_steps(lab, result):
-    """Follow the recovery steps that the tool printed below its final message."""
-    steps = "\n".join(ending_of(result.stderr.splitlines()).steps)
-    new_directory = Path(re.search(r"Set aside (\S+) on ", steps)[1])
+    """Follow the steps of a run with `AS_JSON`."""
+    report = report_of(result)
+    new_directory = Path(report.find_in_steps(r"Set aside (\S+) on ")[1])
     old_directory = new_directory.with_name("old-data")
-    assert (old_directory / re.search(r"It contains (\S+)", steps)[1]).is_dir()
+    assert (old_directory / report.find_in_steps(r"It contains (\S+)")[1]).is_dir()
     new_directory.rename(new_directory.with_name("new-data"))
     old_directory.rename(new_directory)
-    start_result = run_printed_command(
-        re.search(r"start broker \d .*?\): (ssh .*)", steps)[1], lab.env
-    )
+    start, *election = report.step_commands
+    start_result = run_printed_command(start, lab.env)
     assert start_result.exit_code == 0, start_result.output
-    if "kafka-leader-election.sh" in steps:
+    if election:
         wait_for("every partition has a leader", lambda: elect_leaders(lab), timeout=90)
 
 
@@ -96,7 +96,7 @@ def test_swapped_log_directory_aborts_the_roll_and_recovery_restores_every_recor
     must restore every record."""
     create_single_replica_topic(cluster)
     write_records(cluster, UNREPLICATED_TOPIC)
-    result = cluster.run(*ARGUMENTS, "--while-stopped", swap_command(cluster), timeout=400)
+    result = cluster.run(*WITH_REPORT, "--while-stopped", swap_command(cluster), timeout=400)
     print(result.output)
     assert result.exit_code == ExitCode.BROKER_DOWN
     assert result.code == LOSES_DATA
@@ -139,14 +139,14 @@ def test_steps_after_a_directory_left_log_dirs_restore_every_record(cluster):
     write_records(cluster, UNREPLICATED_TOPIC)
     properties.write_text(with_one)
 
-    result = cluster.run(*ARGUMENTS, "--broker-ids", "1", timeout=500)
+    result = cluster.run(*WITH_REPORT, "--broker-ids", "1", timeout=500)
 
     print(result.output)
     assert (result.exit_code, result.code) == (ExitCode.BROKER_DOWN, LOSES_DATA)
-    restore_step, _check_step, copies_step, *_ = ending_of(result.stderr.splitlines()).steps
-    assert f"including {removed}. Do not move" in restore_step
+    restore_step, _check_step, copies_step, *_ = report_of(result).steps
+    assert f"including {removed}. Do not move" in restore_step.text
     properties.write_text(with_both)
-    assert "move only those new copies" in copies_step
+    assert "move only those new copies" in copies_step.text
     for partition in removed.iterdir():
         if (kept / partition.name).is_dir():
             (kept / partition.name).rename(host.directory / partition.name)
@@ -177,7 +177,7 @@ def test_empty_broker_that_is_elected_late_is_stopped(cluster_with_late_leaders)
     lab = cluster_with_late_leaders
     host = lab.hosts[0]
     options = ("--broker-ids", "1,2", "--unhealthy-time-limit", "120")
-    run = lab.launch(*ARGUMENTS, *options, "--while-stopped", swap_command(lab))
+    run = lab.launch(*WITH_REPORT, *options, "--while-stopped", swap_command(lab))
     wait_for("broker 1 is started", lambda: host.call_times("service kafka start"), timeout=90)
     time.sleep(60)
     assert host.is_up(), "Kafka has elected the broker at once, so this test proves nothing"
@@ -198,11 +198,11 @@ def test_empty_broker_that_is_never_elected_is_reported_as_unverified(cluster_wi
     lab = cluster_with_late_leaders
     options = ("--unhealthy-time-limit", "45", "--elect-preferred-leaders")
 
-    result = lab.run(*ARGUMENTS, *options, "--while-stopped", swap_command(lab), timeout=400)
+    result = lab.run(*WITH_REPORT, *options, "--while-stopped", swap_command(lab), timeout=400)
 
     print(result.output)
     assert result.code == "cluster-not-healthy"
-    assert "is UNVERIFIED" in ending_of(result.stderr.splitlines()).message
+    assert "is UNVERIFIED" in report_of(result).message
     assert not lab.is_healthy()  # the tool has not elected it
 
 
@@ -276,15 +276,15 @@ def test_unattended_roll_stops_at_a_new_anonymous_volume_and_the_steps_restore_i
         *("--start-command", f"sh {lab.directory}/{{host}}/up.sh"),
     )
 
-    result = lab.run(*arguments, timeout=400)
-    retry = lab.run(*arguments)
+    result = lab.run(*arguments, AS_JSON, timeout=400)
+    retry = lab.run(*arguments, AS_JSON)
 
     print(result.output, retry.output)
     assert "[stop-loses-data]" in result.stderr
     assert (result.exit_code, result.code) == (ExitCode.BROKER_DOWN, LOSES_DATA)
     assert (retry.exit_code, retry.code) == (ExitCode.REFUSED, LOSES_DATA)
-    attach = re.search(r"--volume=\S+", result.stderr)[0]
-    assert attach in retry.stderr
+    attach = report_of(result).find_in_steps(r"--volume=\S+")[0]
+    assert report_of(retry).find_in_steps(r"--volume=\S+")[0] == attach
 
     (emptied,) = [host for host in lab.hosts if not host.is_up()]
     words = [attach if word == f"--volume={DATA}" else word for word in emptied.create_arguments]

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
-from tests.support.readers.last_lines import ending_of
+from tests.support.clusters.reports import AS_JSON, report_of
 
 from .base import PARTITIONS, TOPIC
 from .broker import ACTIVE_CONTROLLERS
@@ -24,7 +24,7 @@ from .host_scripts.process import LAUNCH_SCRIPT
 from .kraft import KraftLab
 from .lab import Lab
 
-ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
+ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval=0.5", "--check-count=2", AS_JSON)
 LOSES_DATA = "restart-loses-data"
 RETENTION = "log.retention.hours=720\n"
 TEN_DAYS_MS = 10 * 86_400_000
@@ -89,23 +89,22 @@ def count_records_after_election(lab):
 
 
 def follow_recovery_steps(lab, result, backup_directory):
-    """Follow the recovery steps that the tool printed below its final message."""
+    """Follow the steps of the run's report. A later run gives commands for the broker's host."""
     host = lab.hosts[0]
-    for step in ending_of(result.stderr.splitlines()).steps:
-        if re.search(r"Stop broker 1 .* NOW: service kafka stop$", step):
-            host.stop()
-        elif match := re.search(r"Restore (\S+) in ", step):
+    on_host = {"service kafka stop": host.stop, START: host.start}
+    for text, command in report_of(result).steps:
+        if command in on_host:
+            on_host[command]()
+        elif command:
+            command_result = run_printed_command(command, lab.env)
+            assert command_result.exit_code == 0, command_result.output
+        elif match := re.search(r"Restore (\S+) in ", text):
             properties(host).write_text(f"{properties(host).read_text()}{match[1]}\n")
-        elif match := re.search(r"Move .* out of (\S+) on ", step):
+        elif match := re.search(r"Move .* out of (\S+) on ", text):
             assert list(Path(match[1]).glob(f"{TOPIC}-*"))
             for partition in Path(match[1]).glob(f"{TOPIC}-*"):
                 shutil.move(partition, backup_directory)
-            Path(match[1], re.search(r"delete (\S+) there", step)[1]).unlink(missing_ok=True)
-        elif step.endswith(f"): {START}"):
-            host.start()
-        elif match := re.search(r"start broker 1 .*?\): (ssh .*)", step):
-            start_result = run_printed_command(match[1], lab.env)
-            assert start_result.exit_code == 0, start_result.output
+            Path(match[1], re.search(r"delete (\S+) there", text)[1]).unlink(missing_ok=True)
     assert host.is_up()
 
 

@@ -8,6 +8,7 @@ from kafka.admin import ConfigResource, ConfigResourceType
 
 from kafka_rolling_restart.parallel import start_thread
 from tests.support.clusters.lab_edits import run
+from tests.support.clusters.reports import AS_JSON, report_of
 
 from .base import TOPIC
 from .busy import FETCH_RATE, FOLLOWER, RECORD_BYTES, TIMEOUT, BusyTopic, SlowFollowerLab
@@ -84,9 +85,14 @@ def test_resume_command_does_not_restart_a_slow_broker_again(boot, tmp_path):
 
     with BusyTopic(lab, "busy", has_throttle=False) as topic:
         with writes(topic, FETCH_RATE * 8 // 5, only_if=log.exists):
-            stopped = run(lab, f"{options} --unhealthy-time-limit 60", ExitCode.ENDED_EARLY)
-        resumed = run_printed_command(stopped.commands[-1], lab.env, 600)
+            stopped = run(
+                lab, f"{options} --unhealthy-time-limit 60 {AS_JSON}", ExitCode.ENDED_EARLY
+            )
+        report = report_of(stopped)
+        resumed = run_printed_command(report.resume, lab.env, 600)
 
     assert resumed.exit_code == 0, resumed.output
     assert log.read_text().split() == [str(FOLLOWER), "2"]
-    assert "increase --unhealthy-time-limit" in stopped.last_message
+    assert report.incidents == []
+    assert "increase --unhealthy-time-limit" in report.message
+    assert "unlikely to help" not in report.message

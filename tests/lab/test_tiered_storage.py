@@ -1,7 +1,6 @@
 """No tiered record may be lost when a broker's file loses the line for tiered storage."""
 
 import os
-import re
 import shutil
 from contextlib import closing
 from pathlib import Path
@@ -10,6 +9,7 @@ import pytest
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
 from tests.support.clusters.lab_edits import edit, run
+from tests.support.clusters.reports import AS_JSON, report_of
 
 from .command import ExitCode
 from .daemon import wait_for
@@ -100,12 +100,12 @@ def test_steps_save_the_records_of_a_broker_that_has_started_without_the_line(cl
     drop_line = f"sed -i /system.enable/d {host.directory}/server.properties"
     launcher.write_text(original.replace("{\n", f"{{\n{drop_line}\n", 1))
 
-    result = run(cluster, "--broker-ids 1", ExitCode.BROKER_DOWN)
+    report = report_of(run(cluster, f"--broker-ids 1 {AS_JSON}", ExitCode.BROKER_DOWN))
 
     assert not host.is_up()
     launcher.write_text(original)
-    edit([host], "", re.search(r"Restore (\S+) in ", result.stderr)[1] + "\n")
-    log_directory = Path(re.search(r"Move .* out of (\S+) on ", result.stderr)[1])
+    edit([host], "", report.find_in_steps(r"Restore (\S+) in ")[1] + "\n")
+    log_directory = Path(report.find_in_steps(r"Move .* out of (\S+) on ")[1])
     shutil.move(log_directory / "tiered-0", tmp_path)
     (log_directory / ".kafka_cleanshutdown").unlink()
     host.start()

@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.clusters.lab_edits import edit, run
 from tests.support.clusters.lab_rolls import assert_no_data_loss
+from tests.support.clusters.reports import AS_JSON, report_in, report_of
 from tests.support.fakes.sockets import Relay, listening
 
 from .base import TOPIC
@@ -58,6 +59,9 @@ def test_roll_stops_at_the_first_broker_after_the_controller_has_resigned(
     options = f"{metrics} {QUICK} --broker-ids {first},{second} --unhealthy-time-limit 60"
     stopped = pager.run_job(lab, options, ExitCode.ENDED_EARLY)
     pager.assert_paged(f"WRITES FAIL on the partitions of broker {first}")
+    report = report_in(pager.report)
+    assert report.incidents == [("not-serving", [first])]
+    assert report.step_commands == [f"zookeeper-shell.sh {lab.zookeeper} delete /controller"]
     health = lab.run("-t", "lab", "--health", *metrics.split())
     print(health.output)
     later = resume(lab, stopped)
@@ -169,10 +173,11 @@ def test_upgrade_stops_at_the_first_broker_that_has_moved_to_another_address(boo
         lab = boot(ForwardedLab, version="2.8")
         pids = lab.pids()
 
-        stopped = run(lab, f"{NO_METRICS} {upgrade_option()}", ExitCode.ENDED_EARLY)
+        stopped = run(lab, f"{NO_METRICS} {upgrade_option()} {AS_JSON}", ExitCode.ENDED_EARLY)
 
-        assert len([node for node in pids if lab.pids()[node] != pids[node]]) == 1
-        assert "advertised.port" in stopped.last_message
+        (first,) = [node for node in pids if lab.pids()[node] != pids[node]]
+        assert report_of(stopped).incidents == [("configuration-broken", [first])]
+        assert "advertised.port" in report_of(stopped).message
         for host, port in ports.items():
             edit([host], "", f"advertised.listeners=PLAINTEXT://{host.address}:{port}\n")
         assert_finished(lab, resume(lab, stopped), pids)

@@ -11,6 +11,7 @@ from tests.lab.daemon import Daemon, wait_for
 from tests.lab.jars import fetch_jars
 from tests.lab.java import java_command
 from tests.lab.mixed_traffic import SOURCE as MIXED_TRAFFIC
+from tests.support.clusters.reports import AS_JSON, report_of
 from tests.support.clusters.systemd_runs import temporarily_edited
 
 from . import units
@@ -168,10 +169,10 @@ def test_unattended_roll_stops_at_the_first_broker_that_rejects_writes(
             restrict_login(host)
 
     with steady_writes(fleet, tmp_path, "zstd"):
-        stalled, (first,) = roll_all(fleet, "--quiet", *options)
+        stalled, (first,) = roll_all(fleet, "--quiet", AS_JSON, *options)
 
         assert (stalled.exit_code, stalled.code) == (ExitCode.ENDED_EARLY, "clients-stalled")
-        assert ". Fix /tmp" in stalled.last_message
+        assert report_of(stalled).find_in_steps("^Fix /tmp")
         assert rejected_codecs(fleet) == CODECS
 
         repeated, restarted = roll_all(fleet, "--quiet", *options)
@@ -186,7 +187,9 @@ def test_unattended_roll_stops_at_the_first_broker_that_rejects_writes(
         fleet.wait_healthy()
         before = {node.invocation for node in fleet.brokers if node != first}
         with on_the_bridge():
-            resumed = run_printed_command(stalled.last_line, environment(fleet.home), RUN_TIMEOUT)
+            resumed = run_printed_command(
+                report_of(stalled).resume, environment(fleet.home), RUN_TIMEOUT
+            )
 
     assert resumed.exit_code == 0, resumed.output
     assert before.isdisjoint(node.invocation for node in fleet.brokers)

@@ -5,6 +5,7 @@ import json
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
+from tests.support.clusters.reports import report_in
 from tests.support.clusters.systemd_runs import STEP_TIMEOUT, install_for_cron, launch, run_in_shell
 from tests.support.readers.manual import cron_job
 
@@ -45,12 +46,13 @@ def test_crash_that_is_over_before_a_pause_ends_stops_the_roll(fleet, tmp_path):
     assert [second.invocation, third.invocation] == untouched
     assert "crashed" in json.loads(report.read_text())["brokers"][0]["trouble"]
 
-    journal_command = result.last_message.partition("check the journal: ")[2].splitlines()[0]
+    assert report_in(report).incidents == [(FAILED_AGAIN, [1])]
+    (journal_command,) = report_in(report).step_commands
     journal = first.system.run(journal_command.partition(" sudo ")[2])
     assert "code=killed, status=9/KILL" in journal
 
     crashed = first.invocation
-    resumed = run_in_shell(fleet, f"{result.commands[-1]} --pause 0")
+    resumed = run_in_shell(fleet, f"{report_in(report).resume} --pause 0")
     assert resumed.exit_code == 0, resumed.output
     assert first.invocation == crashed
     assert not {second.invocation, third.invocation} & set(untouched)
