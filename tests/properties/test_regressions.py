@@ -942,7 +942,7 @@ OUTPUT_CASES = {
     ),
     "no resume command is given if the last broker only needs a start": OutputCase(
         Schedule(brokers=(HEALTHY_BROKER, NEVER_STARTS)),
-        expected_text="correct it in this command [start-failed]",
+        expected_text="service kafka2 start'` [start-failed]",
         forbidden_text="remaining brokers",
     ),
     "broker that is still starting gets a status command": OutputCase(

@@ -678,7 +678,7 @@ def test_second_signal_exits_promptly_with_commands_despite_a_lost_broker() -> N
         ),
         pytest.param(
             BrokerBehaviour(start_attempts=EVERY_START_FAILS),
-            "if the broker is not running, start it",
+            "is not running, start it",
             id="the start command fails",
         ),
     ],

@@ -220,8 +220,8 @@ def _down(
 def start_after_failure(broker: Broker, host: Host) -> Instruction:
     """Return the step that follows the fix of a failed start command."""
     text = (
-        f"Then start {broker} if it is not running. If {start_option(broker)} is wrong, "
-        "correct it in this command"
+        f"If {start_option(broker)} is wrong, correct it in this command. Then, if {broker} is not "
+        "running, start it"
     )
     return Instruction(text, host.start_by_hand)
 

@@ -71,7 +71,7 @@ def test_no_stop_follows_a_crash(cluster):
     assert_stopped_by_crash(world, [1, 2, 3])
     assert "broker 1 (n1) crashed" in world.ending.message
     assert "journalctl -u kafka1 -t systemd" in world.ending.steps[0]
-    assert "a resumed run continues even if the cause remains" in world.ending.steps[-2]
+    assert "a resumed run continues even if the cause remains" in world.ending.steps[-3]
     assert world.ending.commands == ("resume 4",)
 
 
