@@ -24,6 +24,7 @@ pytestmark = pytest.mark.xdist_group("one worker")
 
 def test_a(): ...
 def test_b(): ...
+@pytest.mark.quick
 def test_c(): pytest.skip("no podman")
 """
 
@@ -50,7 +51,7 @@ def test_each_part_runs_only_the_tests_that_have_not_passed(tmp_path, workers):
 
     def run_part(*arguments):
         log.write_text("")
-        result = run_pytest(tmp_path, "-n", workers, "--dist=loadgroup", *arguments)
+        result = run_pytest(tmp_path, "-n", workers, "--dist=loadgroup", "--resume", *arguments)
         print(result.stdout, result.stderr)
         return log.read_text().split(), result.returncode, result.stdout
 
@@ -67,4 +68,5 @@ def test_each_part_runs_only_the_tests_that_have_not_passed(tmp_path, workers):
     assert "results from no commit: 3" in summary
     assert "skipped: test_example.py::test_c: no podman" in summary
 
+    assert run_part("-m", "quick")[:2] == (["test_c"], pytest.ExitCode.TESTS_FAILED)
     assert run_part()[0] == ["test_a", "test_b", "test_c"]

@@ -1,7 +1,8 @@
 """A pytest plugin that lets the nightly tests run in parts: ``pytest -p tests.tools.nightly``.
 
-Each result goes into pytest's cache at once. A run without -m or -k leaves out the tests that have
-passed. It begins anew after --cache-clear, with a new version, or once no test is left.
+Each result goes into pytest's cache at once. With --resume, a run that does not select its tests
+leaves out those that have passed. The results are discarded by --cache-clear, by a new version, and
+after a run has completed the suite.
 """
 
 import subprocess
@@ -22,6 +23,7 @@ TITLES = {
 
 
 def pytest_addoption(parser):
+    parser.addoption("--resume", action="store_true", help="the given paths are the whole suite")
     text = "begin no further test after this time, so that a part takes under two hours"
     parser.addoption("--minutes", type=float, default=100.0, help=text)
 
@@ -67,10 +69,13 @@ class Results:
 
     def __init__(self, config):
         self._cache = config.cache
-        self._is_whole = not (config.option.markexpr or config.option.keyword)
+        option = config.option
+        selection = option.markexpr or option.keyword or option.deselect or option.ignore
+        self._is_whole = option.resume and not selection
+        self._is_release_check = option.markexpr == "quick"
         self._is_listing = config.option.collectonly
         stored = self._cache.get(CACHE_KEY, {})
-        is_over = stored.get("version") != __version__ or (self._is_whole and stored["is_complete"])
+        is_over = stored.get("version") != __version__ or stored["is_complete"]
         self._stored = {} if is_over else stored["tests"]
         if self._is_whole:  # the others run again, unless they have been deleted
             self._stored = {
@@ -112,6 +117,9 @@ class Results:
     def pytest_sessionfinish(self, session, exitstatus):
         if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self.to_leave_out:
             session.exitstatus = pytest.ExitCode.OK  # the last ones have passed with -k
+        has_skipped = any(result["outcome"] == "skipped" for result in self._current.values())
+        if self._is_release_check and has_skipped:  # that test has proven nothing
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED
         if self._is_whole and session.exitstatus == pytest.ExitCode.OK and not self._is_listing:
             self._save(is_complete=True)
 
