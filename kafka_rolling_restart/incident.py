@@ -43,6 +43,7 @@ class Instruction:
 
     text: str
     command: str = ""
+    # not compared, so that a step which two incidents have in different places occurs once
     place: Place = field(default=Place.IN_ORDER, compare=False)
 
 

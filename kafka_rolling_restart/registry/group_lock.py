@@ -161,9 +161,8 @@ class GroupLock:
             if self._sent == self._holder:
                 return  # sending it again would take time right before a stop
             try:
-                self._retry(
-                    self._join
-                )  # after `_UnknownMember`, `ensure_held` takes the lock again
+                # After `_UnknownMember`, the next `ensure_held` takes the lock again.
+                self._retry(self._join)
             except LockHeld as error:
                 raise lock_lost(self.loss, error) from error
 

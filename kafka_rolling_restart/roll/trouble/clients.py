@@ -308,10 +308,8 @@ class ClientChecks:
                 text = f"{_describe(roll, stall)}. The next stop is held"
                 roll.warn_once(text, code=STALLED, key=key, is_urgent=True)
                 continue
-            if self._isolated:
-                key = isolation_key(
-                    roll, self._isolated
-                )  # warn again, because the steps have changed
+            if self._isolated:  # warn again, because the steps have changed
+                key = isolation_key(roll, self._isolated)
             text = f"The stall began at {_time_of(roll, stall)}. The next stop is held"
             roll.warn_once(text, code=STALLED, key=key, incidents=find_new(incidents))
         roll.set_incidents(STALLED, incidents)
@@ -372,9 +370,8 @@ class ClientChecks:
         # The record may also have a kind of traffic that only an earlier run has found.
         recorded = {lockout.node.id: lockout.stall for lockout in self._roll.marker.lockouts}
         stalls = [hold.completed_by(recorded.get(hold.broker_id, hold)) for hold in self._holds]
-        return describe_lockout(
-            self._roll, stalls, settled_state(self._roll, stalls), self._isolated
-        )
+        state = settled_state(self._roll, stalls)
+        return describe_lockout(self._roll, stalls, state, self._isolated)
 
 
 def _describe(roll: Roll, stall: Stall) -> str:
