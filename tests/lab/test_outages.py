@@ -23,7 +23,7 @@ def test_steps_bring_back_a_broker_whose_start_has_failed(kraft_lab):
 
     assert [brokers for _code, brokers in report.incidents] == [[1]]
     _status, start = report.step_commands  # the lab's `service` has no status
-    host.service.start_mode = None
+    host.service.start_mode = "normal"
     assert in_shell(start).exit_code == 0
     lab.wait_healthy()
     resumed = in_shell(report.resume)
