@@ -44,6 +44,7 @@ node_exporter: --collector
 systemctl: --all
 journalctl: --since
 jq: --arg
+pytest and our plugin for it: --cache-clear --minutes
 curl: --retry --retry-connrefused --retry-delay --retry-max-time
 ansible-playbook: --limit
 docker and podman: --format --rm --stop-timeout --tail --volumes
