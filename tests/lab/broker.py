@@ -31,6 +31,7 @@ UNDER_REPLICATED = ("kafka.server:type=ReplicaManager,name=UnderReplicatedPartit
 ACTIVE_CONTROLLERS = ("kafka.controller:type=KafkaController,name=ActiveControllerCount", "Value")
 OFFLINE_PARTITIONS = ("kafka.controller:type=KafkaController,name=OfflinePartitionsCount", "Value")
 RUNNING = 3
+WITHOUT_PROXY = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 class Broker:
@@ -133,9 +134,9 @@ class Broker:
         self, requests: Sequence[Mapping[str, object]], timeout: float
     ) -> list[dict[str, Any]]:
         """Send a bulk request to Jolokia. Raise `OSError` if it does not respond in time."""
-        url = f"http://{self.address}:{JOLOKIA_PORT}/jolokia/"
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with opener.open(url, json.dumps(requests).encode(), timeout=timeout) as reply:
+        # The observer asks five times a second, also for MBeans that the node does not have.
+        url = f"http://{self.address}:{JOLOKIA_PORT}/jolokia/?includeStackTrace=false"
+        with WITHOUT_PROXY.open(url, json.dumps(requests).encode(), timeout=timeout) as reply:
             responses: list[dict[str, Any]] = json.load(reply)
             return responses
 
