@@ -568,6 +568,17 @@ def busy(schedules: st.SearchStrategy[Schedule]) -> st.SearchStrategy[Schedule]:
     )
 
 
+def _with_slow_leaders(load: BackgroundLoad) -> BackgroundLoad:
+    """Let leaders lose two followers for a while, but leave enough time in between for a stop.
+
+    Over the slowest link, a streak of health checks and the gate take about 90 s together. A run is
+    right to give up if the cluster is never in sync for that long.
+    """
+    if load.round_trip_s > 0.1:
+        return replace(load, slow_leader_every_s=240.0, isr_blip_every_s=0.0)
+    return replace(load, slow_leader_every_s=120.0)
+
+
 # Nothing fails, but the cluster is busy, and leaders lose two followers for a while.
 GOOD_SCHEDULES = st.builds(
     _with_background_load,
@@ -582,7 +593,7 @@ GOOD_SCHEDULES = st.builds(
         check_count=st.just(6),
         replication_factor=one_of(0, 3),
     ),
-    BACKGROUND_LOADS.map(lambda load: replace(load, slow_leader_every_s=120.0)),
+    BACKGROUND_LOADS.map(_with_slow_leaders),
     one_of(0.0, 120.0),
     st.just(False),
 )
