@@ -75,12 +75,19 @@ def write_program(path: Path, text: str) -> None:
 
 def manual_block(after: str) -> str:
     text = manual.everything().partition(after)[2]
+    assert text, f"the manual no longer says: {after}"
     return "\n".join(next(manual.literal_blocks("::\n" + text.partition("::\n")[2])))
+
+
+# These are read at collection, so that .ci/run notices when the manual no longer has one of them.
+UPGRADE_COMMAND = manual_block(after="2. Upgrade the brokers").partition("\n\n")[0]
+UPGRADE_TASK = manual_block(after="``upgrade.py``")
+INSTALLATION = manual_block(after="A plain virtual environment")
 
 
 @pytest.fixture
 def shell(kraft_lab: KraftLab, tmp_path: Path) -> Shell:
-    (tmp_path / "upgrade.py").write_text(manual_block(after="``upgrade.py``"))
+    (tmp_path / "upgrade.py").write_text(UPGRADE_TASK)
     apt = f'#!/bin/sh\necho "$@" >> {kraft_lab.directory}/apt.log\n'
     write_program(kraft_lab.bin / "apt-get", apt)
     return Shell(kraft_lab, tmp_path)
@@ -122,11 +129,10 @@ def test_documented_cron_line_rolls_silently_and_writes_its_report(
 def test_documented_upgrade_installs_the_package_on_each_stopped_broker(
     kraft_lab: KraftLab, shell: Shell
 ) -> None:
-    line = manual_block(after="2. Upgrade the brokers.").partition("\n\n")[0]
     smoke_test = f'#!/bin/sh\necho "tested $1" >> {kraft_lab.directory}/apt.log\n'
     write_program(kraft_lab.bin / "smoke-test", smoke_test)
 
-    result = shell.run(line.replace("--canary 1", "--no-confirm"))
+    result = shell.run(UPGRADE_COMMAND.replace("--canary 1", "--no-confirm"))
 
     assert result.returncode == 0, result.stdout + result.stderr
 
@@ -177,7 +183,7 @@ def checkout(tmp_path: Path) -> Path:
 
 
 def test_documented_install_puts_the_command_on_the_path(checkout: Path) -> None:
-    install, extend_path = manual_block(after="A plain virtual environment").splitlines()[:2]
+    install, extend_path = INSTALLATION.splitlines()[:2]
     script = "\n".join(
         [
             install,
