@@ -27,6 +27,12 @@ podman  podman          podman
 podman  crun            crun
 podman  unshare         util-linux
 podman  mount           mount
+kerberos krb5kdc        krb5-kdc
+kerberos kadmin.local   krb5-admin-server
+kerberos kinit          krb5-user
+kerberos krb5-config    libkrb5-dev
+kerberos gcc            gcc
+kerberos python3-config python3-dev
 "
 
 # Install the missing programs of the given groups. Exit if that is not possible.
@@ -92,7 +98,7 @@ as_root() {
     if [ "$EUID" = 0 ]; then "$@"; else sudo "$@"; fi
 }
 
-# Install packages as root, without starting their services or enabling sshd at boot.
+# Install packages as root, without starting their services, or enabling sshd or the KDC at boot.
 apt_install() {
     local policy=/usr/sbin/policy-rc.d
     export DEBIAN_FRONTEND=noninteractive
@@ -107,6 +113,8 @@ apt_install() {
         update-rc.d ssh disable
         ! command -v systemctl || systemctl disable ssh.socket # Ubuntu uses socket activation
     fi
+    if [[ " $* " == *" krb5-kdc "* ]]; then update-rc.d krb5-kdc disable; fi
+    if [[ " $* " == *" krb5-admin-server "* ]]; then update-rc.d krb5-admin-server disable; fi
 }
 
 # Install Python packages in .venv, unless they were installed after setup.py last changed.
