@@ -17,6 +17,7 @@ from .java import java_command
 KAFKA_PORT = 9092
 JOLOKIA_PORT = 8778
 EXPORTER_PORT = 9404
+FIRST_SCRAPE_TIMEOUT = 60.0  # s
 # These exporter rules leave out the JVM's MBeans, and derive lower-case metric names from Kafka's.
 EXPORTER_RULES = r"""lowercaseOutputName: true
 rules:
@@ -139,6 +140,13 @@ class Broker:
         with WITHOUT_PROXY.open(url, json.dumps(requests).encode(), timeout=timeout) as reply:
             responses: list[dict[str, Any]] = json.load(reply)
             return responses
+
+    def warm_up_exporter(self) -> None:
+        """Scrape the Prometheus exporter once. Its first scrape takes several times as long as the
+        later ones, and on a busy machine more than the 3 s that some tests allow."""
+        url = f"http://{self.address}:{EXPORTER_PORT}/metrics"
+        with WITHOUT_PROXY.open(url, timeout=FIRST_SCRAPE_TIMEOUT) as reply:
+            reply.read()
 
 
 def properties_of(settings: Mapping[str, object]) -> str:

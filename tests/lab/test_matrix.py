@@ -92,6 +92,8 @@ def test_fault_has_the_expected_outcome_with_each_metrics_source(
     (cell,) = [cell for cell in cells(ZOOKEEPER_TABLE) if cell.name == name]
     for host in lab.hosts:
         host.jmxproxy.stop()
+        if source == "prometheus":
+            host.warm_up_exporter()
     fault_run, result = run_with_fault(lab, tmp_path, cell, "--metrics", source)
 
     assert_expected_outcome(fault_run, result, "--metrics", source)
