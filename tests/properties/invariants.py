@@ -614,16 +614,19 @@ def is_mistaken_for_up(run: SimulatedRun, server: Server) -> bool:
 
 
 def is_starting_after_late_crash(run: SimulatedRun, server: Server) -> bool:
-    """Return whether a supervisor is starting a node whose crash came too late for the final check.
+    """Return whether a supervisor or another user is starting a node whose crash came too late for
+    the final check.
 
     The exit can be much later than that check, if metrics time out or the lock's coordinator is
     loading. ZooKeeper still lists a crashed broker until its session expires.
     """
     checked_at = run.world.final_check_at
     *earlier_jvms, jvm = run.result.nodes[server].jvms
-    if checked_at is None or not jvm.is_auto_restart:
+    if checked_at is None or not (jvm.is_auto_restart or jvm.is_started_externally):
         return False
     crashed = earlier_jvms[-1]
+    if not crashed.has_crashed:
+        return False
     hidden_s = 0.0 if run.world.is_kraft else run.world.session_s
     return had_registered_by(crashed, checked_at) and crashed.exited_at >= checked_at - hidden_s
 

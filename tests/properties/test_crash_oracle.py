@@ -114,6 +114,12 @@ def test_tool_that_ignores_a_crash_in_its_final_check_is_caught(registry, monkey
     )
     assert SimulatedRun(schedule).result.exit_code == 5
 
+    ignore_missing_nodes(monkeypatch)
+
+    assert not invariant_holds(reports_only_running_nodes_as_back, SimulatedRun(schedule))
+
+
+def ignore_missing_nodes(monkeypatch):
     find_missing = final_check._find_missing
     monkeypatch.setattr(
         final_check,
@@ -121,4 +127,40 @@ def test_tool_that_ignores_a_crash_in_its_final_check_is_caught(registry, monkey
         lambda *arguments: replace(find_missing(*arguments), gone=(), replaced=()),
     )
 
-    assert not invariant_holds(reports_only_running_nodes_as_back, SimulatedRun(schedule))
+
+def interrupted_after_external_start(kind, since_crash_s):
+    """Return a run in which another user starts a crashed broker. Its exporter is too slow for the
+    final check, so only the end of its ZooKeeper session, after 18 s, shows the crash."""
+    broker = BrokerBehaviour(log_recovery_s=40.0, response_time_s=4.0)
+    crash = Fault(FaultKind.CRASHES, node_index=0, after_stop=1, delay_s=150.0)
+    schedule = Schedule(
+        brokers=(broker,) * 2,
+        registry=ZOOKEEPER,
+        uses_exporters=True,
+        pre_stop=TaskBehaviour(duration_s=120.0),  # no health check runs meanwhile
+        faults=(crash, replace(crash, kind=kind, delay_s=crash.delay_s + 0.5)),
+        signals=(Signal(after_stop=1, delay_s=crash.delay_s + since_crash_s),),
+    )
+    return SimulatedRun(schedule)
+
+
+EXTERNAL_STARTS = [FaultKind.STARTED_EXTERNALLY, FaultKind.RESTARTED_EXTERNALLY]
+
+
+@pytest.mark.parametrize("kind", EXTERNAL_STARTS, ids=lambda kind: kind.name)
+def test_crash_that_zookeeper_hides_from_the_final_check_is_allowed(kind):
+    run = interrupted_after_external_start(kind, since_crash_s=17.0)
+
+    assert run.result.exit_code == 143
+    assert run.world.servers[0].id not in run.result.registered
+    assert invariant_holds(reports_only_running_nodes_as_back, run)
+
+
+@pytest.mark.parametrize("kind", EXTERNAL_STARTS, ids=lambda kind: kind.name)
+def test_external_start_does_not_excuse_a_crash_that_zookeeper_shows(kind, monkeypatch):
+    assert interrupted_after_external_start(kind, since_crash_s=19.0).result.exit_code == 5
+
+    ignore_missing_nodes(monkeypatch)
+    run = interrupted_after_external_start(kind, since_crash_s=19.0)
+
+    assert not invariant_holds(reports_only_running_nodes_as_back, run)

@@ -36,6 +36,7 @@ class SimulatedJvm:
     exited_at: float | None = None
     has_crashed: bool = False
     is_auto_restart: bool = False  # the supervisor launched it after a crash
+    is_started_externally: bool = False  # another user launched it
     wrote_clean_shutdown_file: bool = False
     boot: int = 0  # the boot of the host during which it started
 
@@ -222,6 +223,7 @@ class Server(StrictAttributes):
         if not self.alive:
             self.was_started_externally = True
             self.launch()
+            self.jvm.is_started_externally = True
 
     def restart_externally(self) -> None:
         self.last_disrupted_at = self._clock.time
@@ -234,6 +236,7 @@ class Server(StrictAttributes):
         else:
             self.last_disrupted_at = self._clock.time
             self.launch()
+            self.jvm.is_started_externally = True
 
     def _auto_restart(self) -> None:
         if self.should_run:
