@@ -5,6 +5,7 @@ judged by the true state of the simulated cluster, not by what the tool reports.
 """
 
 from collections.abc import Callable
+from itertools import groupby
 from typing import TYPE_CHECKING
 
 from tests.simulation.replacements import replacements
@@ -122,6 +123,26 @@ def reached_time_limit(run: "SimulatedRun") -> bool:
     return delay_s + 2 * check_cycle_s >= schedule.unhealthy_time_limit_s
 
 
+def had_no_time_for_a_stop(run: "SimulatedRun") -> bool:
+    """Return whether a stop was held back for --unhealthy-time-limit, during which the cluster was
+    never healthy for long enough to check it and send the stop.
+
+    That takes a streak of health checks and the gate, which lasts about as long as two more checks.
+    Only slow responses make it longer than the time between two ISR blips.
+    """
+    world = run.world
+    schedule = run.schedule
+    since = run.result.at - schedule.unhealthy_time_limit_s
+    last_stop_at = world.stops[-1].at if world.stops else world.began
+    if world.ending.code != "not-stopped-yet" or since < last_stop_at:
+        return False
+    check_s = max((ended - began for began, ended in world.checks if ended >= since), default=0.0)
+    streak_s = (schedule.check_count - 1) * max(schedule.check_interval_s, check_s) + check_s
+    seconds = (world.unhealthy_s(at, at + 1) for at in range(int(since), int(run.result.at)))
+    healthy_s = [len(list(group)) for is_unhealthy, group in groupby(seconds) if not is_unhealthy]
+    return max(healthy_s, default=0) < streak_s + 2 * check_s
+
+
 def restarted_node_crashed(run: "SimulatedRun") -> bool:
     """Return whether a node crashed after the run saw it come back, as safety.rst defines that.
 
@@ -145,5 +166,6 @@ ALLOWED_FAILURES: dict[str, Callable[["SimulatedRun"], bool]] = {
         task_or_command_failed,
         had_outside_interference,
         reached_time_limit,
+        had_no_time_for_a_stop,
     )
 }

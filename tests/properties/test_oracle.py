@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.roll.gate import run_checks
-from kafka_rolling_restart.rules.gate import Gate
-from tests.properties.allowed_failures import had_outside_interference
+from kafka_rolling_restart.roll.gate import clearance, run_checks
+from kafka_rolling_restart.rules.gate import Decision, Gate
+from tests.properties.allowed_failures import had_no_time_for_a_stop, had_outside_interference
 from tests.properties.invariants import (
     INVARIANTS,
     SimulatedRun,
@@ -214,3 +214,49 @@ def test_time_with_two_replicas_out_of_sync_is_measured_as_under_min_isr(
     world.clock.sleep(100.0)
 
     assert under_min_isr_s(world) == pytest.approx(20.0, abs=0.5)
+
+
+def with_flapping_partition(response_time_s=1.5, blip_every_s=60.0):
+    """Return a schedule without --isr-grace, whose first broker responds this slowly."""
+    return Schedule(
+        brokers=(BrokerBehaviour(response_time_s=response_time_s), *[BrokerBehaviour()] * 3),
+        check_count=3,
+        unhealthy_time_limit_s=150.0,
+        election_s=1.0,
+        registry=KRAFT,
+        combined=True,
+        controllers_first=False,
+        background_load=BackgroundLoad(
+            seed=92, isr_blip_every_s=blip_every_s, same_partition=True, reassignment_every_s=10.0
+        ),
+    )
+
+
+def test_run_may_give_up_if_its_checks_take_longer_than_the_time_between_blips():
+    run = SimulatedRun(with_flapping_partition())
+
+    assert run.world.ending.code == "not-stopped-yet"
+    assert had_no_time_for_a_stop(run)
+    for invariant in INVARIANTS:
+        invariant(run)
+    assert SimulatedRun(replace(run.schedule, isr_grace_s=60.0)).result.exit_code == 0
+
+
+@pytest.mark.parametrize(
+    "schedule",
+    [with_flapping_partition(response_time_s=0.01), with_flapping_partition(blip_every_s=180.0)],
+    ids=["fast responses", "rare blips"],
+)
+def test_tool_that_holds_back_a_safe_stop_is_caught(schedule, monkeypatch):
+    assert SimulatedRun(schedule).result.exit_code == 0
+    run_round = clearance._run_round
+
+    def round_that_never_clears(gate, current):
+        gate, decision = run_round(gate, current)
+        return gate, Decision.HOLD_BACK if decision is Decision.CLEAR else decision
+
+    monkeypatch.setattr(clearance, "_run_round", round_that_never_clears)
+    run = SimulatedRun(schedule)
+
+    assert run.world.ending.code == "not-stopped-yet"
+    assert not invariant_holds(fails_only_for_an_allowed_reason, run)
