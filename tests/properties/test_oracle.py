@@ -239,6 +239,7 @@ def test_run_may_give_up_if_its_checks_take_longer_than_the_time_between_blips()
     assert had_no_time_for_a_stop(run)
     for invariant in INVARIANTS:
         invariant(run)
+    assert "--isr-grace 60s" in run.world.ending.message
     assert SimulatedRun(replace(run.schedule, isr_grace_s=60.0)).result.exit_code == 0
 
 

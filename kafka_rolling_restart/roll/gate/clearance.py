@@ -165,7 +165,7 @@ def _hold_back(
         restarts = _make_smaller(roll, restarts, blocker, batch)
         wait_for_health(roll)  # the reason may be intermittent
     else:
-        postponement.wait_for_health(batch[0], blocker)
+        postponement.wait_for_health(batch[0], reasons)
         require_open_window(roll, batch)
     return restarts
 

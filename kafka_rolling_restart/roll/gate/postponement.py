@@ -10,6 +10,7 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.waiting.pauses import require_open_window
 from kafka_rolling_restart.roll.waiting.wait import wait_for_health
 from kafka_rolling_restart.rules.gate import TRANSIENT_S
+from kafka_rolling_restart.rules.health import UNDER_REPLICATED
 
 PAUSE_S = 1.0
 MIN_TRIES = 3  # even if each takes longer than the limit
@@ -58,17 +59,25 @@ class Postponement:
         require_open_window(roll, batch)
         return True
 
-    def wait_for_health(self, broker: Broker, blocker: str) -> None:
+    def wait_for_health(self, broker: Broker, reasons: Sequence[Reason]) -> None:
         """Wait for a new streak of healthy checks. Raises `EndedEarly` if the time is up."""
         roll = self._roll
+        blocker = "; ".join(map(str, reasons))
         if self.is_over():
             text = (
                 f"{broker} was not stopped: for {roll.rule.limit:g} s (--unhealthy-time-limit), a "
-                f"stop was not safe although the cluster was healthy. Last reason: {blocker}. Fix "
-                "this before continuing"
+                f"stop was not safe although the cluster was healthy. Last reason: {blocker}. "
+                f"{self._advice(reasons)}"
             )
             raise EndedEarly(text, code="not-stopped-yet")
         text = f"will be stopped later: {blocker}"
         roll.report.warn(text, roll.label(broker), code="not-stopped-yet")
         wait_for_health(roll, postponed=[broker.id])
         self._brief_since = math.inf
+
+    def _advice(self, reasons: Sequence[Reason]) -> str:
+        """Return how to get past these reasons, which came up right after a healthy check."""
+        is_isr_shrink = {reason.code for reason in reasons} == {UNDER_REPLICATED}
+        if is_isr_shrink and not self._roll.availability.isr_grace:
+            return "If brief ISR shrinks are normal for this cluster, add --isr-grace 60s"
+        return "Fix this before continuing"

@@ -11,6 +11,7 @@ from kafka_rolling_restart.settings.run import AvailabilityRule
 OUT_OF_SYNC = Reason("isr", "a replica lags", code="stop-not-tolerated", is_transient=True)
 VOTER_LAGS = Reason("quorum", "a voter lags", code="not-stopped-yet", is_transient=True)
 FENCED = Reason("fenced", "a broker is fenced", code="broker-not-registered")
+UNDER_REPLICATED = Reason("urp", "1 under-replicated partition", code="under-replicated")
 
 
 @pytest.mark.parametrize(
@@ -45,6 +46,29 @@ def test_stop_is_retried_three_times_even_if_each_try_exceeds_the_limit(roll):
         roll.clock.sleep(61)
 
     assert results == [False, False, False, True]
+
+
+@pytest.mark.parametrize(
+    ("reasons", "isr_grace", "is_suggested"),
+    [
+        ([UNDER_REPLICATED], 0.0, True),
+        ([UNDER_REPLICATED], 60.0, False),
+        ([UNDER_REPLICATED, FENCED], 0.0, False),
+        ([VOTER_LAGS], 0.0, False),
+    ],
+)
+def test_isr_grace_is_suggested_only_if_it_could_clear_the_stop(
+    roll, reasons, isr_grace, is_suggested
+):
+    roll.watch.availability = AvailabilityRule(isr_grace=isr_grace)
+    postponement = Postponement(roll)
+    while not postponement.is_over():
+        roll.clock.sleep(61)
+
+    with pytest.raises(EndedEarly) as raised:
+        postponement.wait_for_health(roll.plan[0], reasons)
+
+    assert ("--isr-grace" in str(raised.value)) is is_suggested
 
 
 @pytest.mark.parametrize(("attempt_s", "attempts"), [(100, 1), (200, 2)], ids=["slow", "suspended"])
