@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from tests.support.clusters.lab_edits import MANUAL_CONNECTION, edit, run
-from tests.support.clusters.lab_rolls import assert_no_data_loss, followers_of
+from tests.support.clusters.lab_rolls import assert_no_data_loss, followers_of, wait_for_lock_expiry
 from tests.support.clusters.reports import AS_JSON, report_in, report_of
 from tests.support.readers.manual import recipe_block
 
@@ -26,7 +26,6 @@ LOGIN = 'username="kafka" password="old-secret"'
 NODES = "User:CN=node"  # their principal on the controller listener
 WATCH = ("--watch-clients", "--check-count", "10", "--check-interval", "5")
 ROLL_TIMEOUT = 600.0  # s
-LOCK_EXPIRY_TIMEOUT = 30.0  # s; the session of a run that has ended expires after 15 s
 
 each_cluster = pytest.mark.parametrize(
     "options", [{"version": "3.9", "combined": True}, {"version": "4.4"}], ids=["3.9", "4.4"]
@@ -213,13 +212,9 @@ def test_isolation_outlasts_a_second_event_and_its_steps_end_it(boot, tmp_path, 
 
         report.follow_steps(in_shell, by_hand)
         lab.wait_healthy()
-        # The lock's group may be in a partition that was under min ISR when the run released it.
-        # The coordinator could then not store the release, and restores the lock at its restart.
-        wait_for(
-            "the lock is free",
-            lambda: lab.run("-t", "lab", "--dry-run").exit_code != ExitCode.LOCKED,
-            LOCK_EXPIRY_TIMEOUT,
-        )
+        # If the isolated broker was the lock's coordinator, it could not store the release. The
+        # next coordinator then restores the lock for one session.
+        wait_for_lock_expiry(lab)
         run(lab, "--dry-run")
 
 

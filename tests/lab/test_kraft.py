@@ -26,6 +26,7 @@ from tests.support.clusters.lab_rolls import (
     leader_of,
     roll,
     wait_for_call,
+    wait_for_lock_expiry,
 )
 
 from .base import LOCK_GROUP, TOPIC
@@ -33,12 +34,11 @@ from .cache import on_labs
 from .command import ExitCode
 from .fault_matrix_run import START
 from .host import Host
-from .host_scripts.process import LAUNCH_SCRIPT, wait_until
+from .host_scripts.process import LAUNCH_SCRIPT
 from .jars import fetch_jars
 from .kraft import Acl, KraftLab
 from .producer import Producer
 
-LOCK_EXPIRY_TIMEOUT = 30.0  # s; the session of a killed run expires after 15 s
 PASSWORD = "correct horse"
 # The minimum ACLs that the tool needs, each with part of the error expected when it is missing.
 REQUIRED_ACLS: dict[Acl, str] = {
@@ -202,9 +202,7 @@ def test_after_a_kill_the_next_run_reports_the_stopped_lock_coordinator(
     wait_for_call(host, START)
     run.send(signal.SIGKILL)
     # The killed run keeps the lock until its session expires.
-    assert wait_until(
-        lambda: roll(kraft_lab, "--dry-run").exit_code != ExitCode.LOCKED, LOCK_EXPIRY_TIMEOUT
-    )
+    wait_for_lock_expiry(kraft_lab)
 
     result = roll(kraft_lab, "--dry-run")
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from tests.lab.base import BaseLab
-from tests.lab.command import CompletedRun
+from tests.lab.command import CompletedRun, ExitCode
 from tests.lab.daemon import wait_for
 from tests.lab.host import Host
 from tests.lab.host_scripts.process import wait_until
@@ -27,6 +27,7 @@ CONTROLLER_COMMANDS = (
 )
 ROLL_TIMEOUT = 300.0  # s
 STEP_TIMEOUT = 60.0  # s
+LOCK_EXPIRY_TIMEOUT = 30.0  # s; the lock's session is 15 s
 
 
 def roll(lab: BaseLab, *arguments: str, env: Mapping[str, str] | None = None) -> CompletedRun:
@@ -46,6 +47,13 @@ def followers_of(lab: KraftLab) -> list[Host]:
 
 def wait_for_call(host: Host, call: str) -> None:
     wait_for(f"`{call}` is called", lambda: bool(host.call_times(call)), STEP_TIMEOUT)
+
+
+def wait_for_lock_expiry(lab: KraftLab) -> None:
+    def is_free() -> bool:
+        return roll(lab, "--dry-run").exit_code != ExitCode.LOCKED
+
+    wait_for("the lock has expired", is_free, LOCK_EXPIRY_TIMEOUT)
 
 
 def assert_no_data_loss(produced: ProducerResult) -> None:
