@@ -1,18 +1,28 @@
-"""Resolve a host name, and open a TCP connection to one of its addresses."""
+"""Resolve host names, and open TCP connections to their addresses."""
 
 import errno
+import ipaddress
+import math
 import re
 import socket
+import threading
 import time
-from collections.abc import Callable, MutableMapping
-from functools import partial
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
 
 from kafka_rolling_restart import local_system
-from kafka_rolling_restart.parallel import CallTimedOut, call_in_thread
+from kafka_rolling_restart.parallel import in_background
 
-# The timeout for looking up a name whose address is already known. If the first name server is
-# down, each look-up takes 5 s.
-LOOK_UP_AGAIN_S = 0.5
+# The timeout for the first look-up of a name. If the first name server is down, each takes 5 s.
+LOOK_UP_S = 10.0
+LOOK_UP_AGAIN_S = 0.5  # the timeout for a later look-up, after which the last result is used
+# How long a result is reused. One reading of metrics connects to its host several times.
+FRESH_S = 1.0
+MAX_LOOK_UPS = 128  # at a time; each needs a thread and a socket
+# The timeout for each further address once one has refused. The host is up, so the others are
+# probably behind a firewall, and every check of a stopped broker would wait for them.
+AFTER_REFUSAL_S = 1.0
 # errors of this machine about an address that it cannot use: the host may be up
 UNUSABLE = (errno.ENETUNREACH, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
@@ -21,10 +31,6 @@ USER = re.compile(r"(?!-)[^\s'\"`$;&<>|(){}\x00-\x1f\x7f]+(?<!\\)")
 
 # the reason why a tunnel cannot be used while SSH is still logging in to its host
 NOT_YET = "not logged in yet"
-# How long a look-up is reused. One reading of metrics connects to its host several times.
-FRESH_S = 1.0
-# when each host was last looked up (monotonic s), and its addresses
-Names = MutableMapping[str, tuple[float, list[str]]]
 # Returns a connection to a host and its port, made within a limit (s). Raises `OSError`.
 Connect = Callable[[tuple[str, int], float], socket.socket]
 
@@ -51,56 +57,187 @@ def explain_invalid_host(host: str) -> str:
     )
 
 
-def connect(
-    address: tuple[str, int], timeout: float, names: Names, family: int = socket.AF_UNSPEC
-) -> socket.socket:
-    """Return a connection to the first address of a host that accepts it, IPv4 first, as in Java.
+@dataclass
+class _Name:
+    """What is known about one host name. Times are monotonic (s)."""
 
-    All addresses share ``timeout`` (s), so that a silent one leaves time for the next. Once
-    connected, each answer may take the whole ``timeout``. Raises `OSError`: a `TimeoutError` if
-    there was no answer, and a `ConnectionRefusedError` if nothing listens on the port.
+    host: str
+    family: int
+    result: Sequence[str] | OSError | None = None  # None until its first look-up has finished
+    began_at: float = 0.0  # of its latest look-up, which may still be in flight
+    expires_at: float = -math.inf  # of the result; never, while a look-up is in flight
+    finished: threading.Event = field(default_factory=threading.Event)
+    is_slow: bool = False  # its last look-up took longer than `LOOK_UP_AGAIN_S`
+    # The address that last accepted a connection: for each port, and under None for any port.
+    working: dict[int | None, str] = field(default_factory=dict)
+
+    def wait(self, timeout: float) -> None:
+        """Wait for the look-up in flight, until ``timeout`` s after it began."""
+        self.finished.wait(max(self.began_at + timeout - time.monotonic(), 0))
+
+
+class Resolver:
+    """The names and addresses of a run, which all its direct connections and threads share.
+
+    The system's look-ups have no time limit, so they run on other threads, at most one for each
+    name. An answer is kept however late it arrives. Until then, the previous result is used.
     """
-    host, port = address
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._names: dict[tuple[str, int], _Name] = {}
+        self._queue: deque[_Name] = deque()
+        self._workers = 0
+
+    def begin(self, hosts: Iterable[str]) -> None:
+        """Begin to look up these hosts, without waiting."""
+        for host in hosts:
+            self._refresh(host, socket.AF_UNSPEC)
+
+    def look_up(self, hosts: Iterable[str], family: int = socket.AF_UNSPEC) -> None:
+        """Look up these hosts in parallel, so that no request with a short timeout has to wait for
+        a name server. Only the first look-up of a name is waited for. A failure is reported by the
+        first connection."""
+        names = [self._refresh(host, family) for host in set(hosts)]
+        new = [name for name in names if name.result is None]
+        rounds = math.ceil(len(new) / MAX_LOOK_UPS)
+        for name in new:
+            name.wait(rounds * LOOK_UP_S)
+
+    def addresses(self, host: str, timeout: float) -> Sequence[str]:
+        """Return the addresses of a host, IPv4 first. Raises `OSError`: a `TimeoutError` if its
+        first look-up has not finished after ``timeout`` s."""
+        return _addresses(self._refresh(host, socket.AF_UNSPEC), timeout)
+
+    def connect(
+        self, address: tuple[str, int], timeout: float, family: int = socket.AF_UNSPEC
+    ) -> socket.socket:
+        """Return a connection to the first address of a host that accepts it. The one that last
+        worked comes first, and otherwise IPv4, as in Java.
+
+        All addresses share ``timeout`` (s), so that a silent one leaves time for the next. Once
+        connected, each answer may take the whole ``timeout``. Raises `OSError`: a `TimeoutError` if
+        there was no answer, and a `ConnectionRefusedError` if nothing listens on the port.
+        """
+        host, port = address
+        until = time.monotonic() + timeout
+        name = self._refresh(host, family)
+        preferred = name.working.get(port) or name.working.get(None)
+        addresses = sorted(_addresses(name, timeout), key=lambda ip: ip != preferred)
+        connection, ip = _connect_to_any(addresses, port, until)
+        name.working |= {port: ip, None: ip}
+        connection.settimeout(timeout)
+        # else the body of a request may wait 40 ms, until its headers are acknowledged
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return connection
+
+    def _refresh(self, host: str, family: int) -> _Name:
+        """Return what is known about a host, and begin a look-up if that has expired."""
+        key = host.lower(), family
+        with self._lock:
+            if key not in self._names:
+                self._names[key] = _new_name(host, family)
+            name = self._names[key]
+            if time.monotonic() < name.expires_at:
+                return name
+            name.began_at = time.monotonic()
+            name.expires_at = math.inf
+            name.finished = threading.Event()
+            if name.result is None:  # its caller has no previous result to use meanwhile
+                self._queue.appendleft(name)
+            else:
+                self._queue.append(name)
+            if self._workers >= MAX_LOOK_UPS:
+                return name
+            self._workers += 1
+        in_background(self._work)
+        return name
+
+    def _work(self) -> None:
+        while True:
+            with self._lock:
+                if not self._queue:
+                    self._workers -= 1
+                    return
+                name = self._queue.popleft()
+            result = _ask_system(name)
+            with self._lock:
+                name.result = result
+                name.is_slow = time.monotonic() - name.began_at > LOOK_UP_AGAIN_S
+                name.expires_at = time.monotonic() + FRESH_S
+                name.finished.set()
+
+
+def _new_name(host: str, family: int) -> _Name:
+    """Return the entry for a host. An IP address and an invalid host need no look-up."""
+    result: Sequence[str] | OSError
     if reason := explain_invalid_host(host):
-        raise socket.gaierror(socket.EAI_NONAME, reason)
-    until = time.monotonic() + timeout
-    addresses = _look_up(host, port, timeout, names, family)
-    share = max(until - time.monotonic(), 0.01) / len(addresses)
+        result = socket.gaierror(socket.EAI_NONAME, reason)
+    elif family == socket.AF_UNSPEC and _is_ip_address(host):
+        result = [host]
+    else:
+        return _Name(host, family)
+    name = _Name(host, family, result, expires_at=math.inf)
+    name.finished.set()
+    return name
+
+
+def _is_ip_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def _ask_system(name: _Name) -> Sequence[str] | OSError:
+    """Return the addresses of a name, or why it has none. An outage keeps the known ones."""
+    try:
+        answers = socket.getaddrinfo(name.host, None, name.family, socket.SOCK_STREAM)
+    except socket.gaierror as error:
+        if isinstance(name.result, Sequence) and local_system.may_be_resolver_outage(error):
+            return name.result
+        return error
+    except OSError as error:
+        return error
+    except ValueError as error:  # such as a label that is too long
+        return socket.gaierror(socket.EAI_NONAME, str(error))
+    answers.sort(key=lambda answer: answer[0] != socket.AF_INET)
+    return list(dict.fromkeys(str(answer[4][0]) for answer in answers))
+
+
+def _addresses(name: _Name, timeout: float) -> Sequence[str]:
+    if name.result is None:
+        name.wait(timeout)
+    elif not name.is_slow:
+        name.wait(min(timeout / 2, LOOK_UP_AGAIN_S))  # leaves time to connect
+    result = name.result
+    if result is None:
+        raise TimeoutError(f"cannot resolve {name.host}")
+    if isinstance(result, OSError):
+        raise type(result)(*result.args)  # a copy, because several threads may raise it
+    return result
+
+
+def _connect_to_any(addresses: Sequence[str], port: int, until: float) -> tuple[socket.socket, str]:
+    """Return a connection to the first address that accepts it by ``until``, and that address."""
+    refusing: list[str] = []
+    silent: list[str] = []
     errors: list[OSError] = []
-    for ip in addresses:
+    for index, ip in enumerate(addresses):
+        share = max(until - time.monotonic(), 0.01) / (len(addresses) - index)
+        limit = min(share, AFTER_REFUSAL_S) if refusing else share
         try:
-            connection = socket.create_connection((ip, port), share)
-            connection.settimeout(timeout)
-            # else the body of a request may wait 40 ms, until its headers are acknowledged
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            return connection
+            return socket.create_connection((ip, port), limit), ip
         except TimeoutError:
+            silent.append(ip)
             errors.append(TimeoutError("no connection"))
         except OSError as error:
+            if isinstance(error, ConnectionRefusedError):
+                refusing.append(ip)
             errors.append(error)
+    # This is no proof that nothing listens: the port may be open at the other address.
+    if refusing and silent:
+        raise OSError(f"{refusing[0]} refused the connection, and {silent[0]} did not respond")
     relevant = [error for error in errors if error.errno not in UNUSABLE] or errors
-    # if one address did not answer, the host may be up
     raise min(relevant, key=lambda error: isinstance(error, ConnectionRefusedError))
-
-
-def _look_up(host: str, port: int, timeout: float, names: Names, family: int) -> list[str]:
-    found_at, known = names.get(host, (0.0, []))
-    if known and time.monotonic() - found_at < FRESH_S:
-        return known
-    look_up = partial(socket.getaddrinfo, host, port, family, socket.SOCK_STREAM)
-    try:  # on another thread, because a look-up has no time limit
-        answers = call_in_thread(look_up, min(timeout, LOOK_UP_AGAIN_S) if known else timeout)
-    except CallTimedOut as error:
-        if known:
-            return known
-        raise TimeoutError(f"cannot resolve {host}") from error
-    except socket.gaierror as error:
-        if known and local_system.may_be_resolver_outage(error):
-            return known
-        raise
-    except UnicodeError as error:
-        raise socket.gaierror(socket.EAI_NONAME, str(error)) from error
-    answers.sort(key=lambda answer: answer[0] != socket.AF_INET)
-    addresses = [str(answer[4][0]) for answer in answers]
-    names[host] = time.monotonic(), addresses
-    return addresses

@@ -27,6 +27,11 @@ podman  podman          podman
 podman  crun            crun
 podman  unshare         util-linux
 podman  mount           mount
+networks dnsmasq        dnsmasq-base
+networks nft            nftables
+networks ip             iproute2
+networks unshare        util-linux
+networks mount          mount
 kerberos krb5kdc        krb5-kdc
 kerberos kadmin.local   krb5-admin-server
 kerberos kinit          krb5-user

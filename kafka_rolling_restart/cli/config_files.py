@@ -38,6 +38,7 @@ LABEL = r"[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?"
 HOST = rf"(?:\[[0-9A-Fa-f:.]+(?:%[\w.-]+)?\]|{LABEL}(?:\.{LABEL})*\.?)"
 PORT = r"(?:6553[0-5]|655[0-2]\d|65[0-4]\d{2}|6[0-4]\d{3}|[1-5]\d{4}|[1-9]\d{0,3})"
 ADDRESS = re.compile(rf"(?:[A-Z][A-Z0-9_-]*://)?({HOST}):({PORT})")  # may start with LISTENER://
+BARE_IPV6 = re.compile(r"(?:\w+://)?(?:[0-9A-Fa-f.]*:){2,}[0-9A-Fa-f.]*(?:%[\w.:-]+)?")
 ZOOKEEPER = re.compile(rf"{HOST}(?::{PORT})?(?:,\s*{HOST}(?::{PORT})?)*(?:(?:/[^\s,/]+)*/?)?")
 
 
@@ -304,9 +305,12 @@ def _addresses(servers: str, where: str) -> tuple[tuple[str, int], ...]:
     for server in servers.strip().removesuffix(",").split(","):
         address = ADDRESS.fullmatch(server.strip())
         if address is None:
+            hint = ""
+            if BARE_IPV6.fullmatch(server.strip()):
+                hint = ". Put an IPv6 address in brackets, as in [2001:db8::1]:9092"
             raise UsageError(
                 f"{where} must be HOST:PORT,HOST:PORT, such as kafka1:9092, not "
-                f"{_shown_address(server)}",
+                f"{_shown_address(server)}{hint}",
                 code="bootstrap-server-invalid",
             )
         _require_host(address[1], where, "bootstrap-server-invalid")

@@ -42,6 +42,9 @@ def watch_of(
 ) -> ClusterWatch:
     registry = setup.registry
     access = setup.metrics
+    if access.source != NONE and not access.over_ssh:
+        monitored = [node for node in nodes.values() if node.is_broker or node in plan]
+        setup.resolver.look_up(access.host or node.host for node in monitored if node.host)
     return ClusterWatch(
         nodes,
         registry,
@@ -104,7 +107,9 @@ def _metrics_of(
     shells: Mapping[int, SshHost],
 ) -> MetricsSource:
     metrics = metrics_to_read(node, has_quorum=not setup.cluster.zookeeper)
-    source = partial(source_class(access.source), node.host, access, clock, metrics)
+    source = partial(
+        source_class(access.source), node.host, access, clock, metrics, resolver=setup.resolver
+    )
     if access.over_ssh and node.host:
         from kafka_rolling_restart.hosts.ssh.tunnel import LOCALHOST
 

@@ -25,6 +25,7 @@ from kafka_rolling_restart.hosts.host import AFTER_START, BEFORE_STOP, REBOOT
 from kafka_rolling_restart.hosts.host_factory import HostFactory
 from kafka_rolling_restart.hosts.ssh.config import SshConfig, SshOptions
 from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels
+from kafka_rolling_restart.network import Resolver
 from kafka_rolling_restart.output.live_file import LiveFile, Run
 from kafka_rolling_restart.output.metrics_file import MetricsFile
 from kafka_rolling_restart.output.notify import (
@@ -80,6 +81,7 @@ class Setup:
     registry: Registry  # not connected yet
     hosts: HostFactory  # creates each node's SSH session and commands
     tunnels: Tunnels  # for --over-ssh and --metrics-over-ssh
+    resolver: Resolver  # for every connection that is not tunnelled
     metrics: MetricsAccess  # where and how to read metrics
     allow_cached_metrics: bool  # --allow-cached-metrics
     tasks: task.Tasks  # the --task modules, and the commands that run as tasks
@@ -121,7 +123,8 @@ def make_setup(
         is_read_only = settings_of(options).is_health_check
         if is_read_only and not any(getattr(options, name) for name in NEED_SSH):
             options.ask_ssh_password = False  # the cluster file may set it
-        hosts = host_factory(options, environ, ask, report.warn)
+        resolver = Resolver()
+        hosts = replace(host_factory(options, environ, ask, report.warn), resolver=resolver)
         source = arguments.metrics_source(options, cluster)
         metrics = _metrics_access(options, hosts.secrets, source)
         ensemble = _zookeeper_access(options, hosts.secrets)
@@ -139,7 +142,7 @@ def make_setup(
         tasks = add_host_commands(tasks, hosts.task_commands)
         tunnels = Tunnels(hosts)
         registry = _registry(
-            cluster, kafka, ensemble, tunnels if options.over_ssh else None, is_read_only
+            cluster, kafka, ensemble, tunnels if options.over_ssh else None, resolver, is_read_only
         )
         elapsed_s = (datetime.now().astimezone() - began).total_seconds()  # tasks may load slowly
         run = Run(
@@ -189,6 +192,7 @@ def make_setup(
             metrics=metrics,
             hosts=hosts,
             tunnels=tunnels,
+            resolver=resolver,
             file_options=file_options,
             pace=pace,
             condition=condition,
@@ -255,6 +259,7 @@ def _registry(
     kafka: KafkaAccess,
     access: ZooKeeperAccess,
     tunnels: Tunnels | None,
+    resolver: Resolver,
     is_read_only: bool,
 ) -> Registry:
     # Imported here, so that --help does not have to load the libraries.
@@ -262,7 +267,7 @@ def _registry(
 
     clock = Clock()
     connect = tunnels.connect if tunnels else None
-    client = KafkaClient(kafka, clock, connect)
+    client = KafkaClient(kafka, clock, connect, resolver)
     if cluster.zookeeper:
         from kafka_rolling_restart.registry.ensemble import Connection
         from kafka_rolling_restart.registry.kafka.brokers import Brokers
@@ -271,9 +276,10 @@ def _registry(
         brokers = Brokers(client, clock, KAFKA_TIMEOUT_S, has_zookeeper=True)
         if tunnels:
             tunnels.addresses = lambda: brokers.addresses
-        return ZooKeeper(
-            Connection(cluster.zookeeper, ZOOKEEPER_TIMEOUT_S, access, clock, connect), brokers
+        connection = Connection(
+            cluster.zookeeper, ZOOKEEPER_TIMEOUT_S, access, clock, connect, resolver
         )
+        return ZooKeeper(connection, brokers)
     from kafka_rolling_restart.registry.kraft import Kraft
 
     kraft = Kraft(cluster.bootstrap, client, clock, is_read_only=is_read_only)

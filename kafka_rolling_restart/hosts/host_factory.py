@@ -11,6 +11,7 @@ from kafka_rolling_restart.errors import Warn
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.ssh.config import SshConfig
 from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.network import Resolver
 from kafka_rolling_restart.settings.secret import Passwords, Secrets
 from kafka_rolling_restart.text import command_on_one_line
 
@@ -47,6 +48,7 @@ class HostFactory:
     """Whether one of those runs between a node's stop and its start."""
     clock: Clock = field(default_factory=Clock)
     checks_configuration: bool = True
+    resolver: Resolver = field(default_factory=Resolver)
 
     def shells(self, brokers: Mapping[int, Broker], to: Iterable[Broker]) -> "dict[int, SshHost]":
         """Return the SSH access to each broker's host. Prompt for the passphrases of the keys that
@@ -71,7 +73,8 @@ class HostFactory:
         from kafka_rolling_restart.hosts.ssh.connect import Access
         from kafka_rolling_restart.hosts.ssh.login import Credentials
 
-        return Access(Credentials(self.secrets, self.passwords), self.config.shell, self.warn)
+        credentials = Credentials(self.secrets, self.passwords)
+        return Access(credentials, self.config.shell, self.warn, resolver=self.resolver)
 
     def hosts(
         self, brokers: Mapping[int, Broker], shells: "Mapping[int, SshHost]"

@@ -16,12 +16,12 @@ from urllib.parse import urlsplit
 from requests import Response
 from urllib3.exceptions import HTTPError
 
-from kafka_rolling_restart import network
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.metrics import names
 from kafka_rolling_restart.metrics.adapter import Adapter, cause_of, prepare
 from kafka_rolling_restart.metrics.names import MBean, NodeMBeans
 from kafka_rolling_restart.model.broker import Jvm, Metrics, MetricsReading, Refusal
+from kafka_rolling_restart.network import Resolver
 from kafka_rolling_restart.settings.access import Login, MetricsAccess
 from kafka_rolling_restart.text import shorten
 
@@ -66,6 +66,7 @@ class HttpMetrics:
     ssh: str = ""  # the command with which an operator logs in to the host
     # Returns the reason why no password may be sent to the host, or "".
     refusal: Callable[[], str] = lambda: ""
+    resolver: Resolver = field(default_factory=Resolver)
 
     source: ClassVar[str]  # its name in messages
     option: ClassVar[str]  # the prefix of its options
@@ -76,7 +77,6 @@ class HttpMetrics:
     shows_metrics: ClassVar[bool] = True
 
     def __post_init__(self) -> None:
-        self._names: network.Names = {}
         self.url = self.access.endpoint(self.host)
         where = urlsplit(self.url)
         self._address = where.hostname or "", where.port or 80
@@ -162,11 +162,11 @@ class HttpMetrics:
 
     def _open(self, remaining_s: Callable[[], float]) -> socket.socket:
         """Return a new connection to the source, with TLS if it has that."""
-        connect = self.connect or partial(network.connect, self._address, names=self._names)
+        connect = self.connect or partial(self.resolver.connect, self._address)
         connection = connect(remaining_s())
         connection.settimeout(remaining_s())
         if tls := self.access.tls:
-            return tls.context.wrap_socket(connection, server_hostname=self._address[0])
+            return tls.wrap(connection, self._address[0])
         return connection
 
     def request_json(self, reading: PendingReading, method: str, url: str, **options: Any) -> Any:

@@ -8,6 +8,8 @@ fails, the whole client gives up for good, even if the server was just shutting 
 import errno
 import json
 import logging
+import os
+import random
 import socket
 from collections.abc import Sequence
 from contextlib import suppress
@@ -38,7 +40,7 @@ from kafka_rolling_restart.errors import (
 )
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.verdict import Problem
-from kafka_rolling_restart.network import Connect
+from kafka_rolling_restart.network import UNUSABLE, Connect, Resolver
 from kafka_rolling_restart.parallel import CallTimedOut, Threads
 from kafka_rolling_restart.registry.base import at_brokers, describe_holder, lock_lost, reason_of
 from kafka_rolling_restart.settings.access import SASL, ZooKeeperAccess, in_brackets
@@ -50,7 +52,7 @@ CLOSE_TIMEOUT_S = 2.0
 MAX_SILENCE_S = 6.0  # leaves time to reach another server within the session of 10 s
 SILENT = "no response"
 UNKNOWN_NAME = "cannot resolve the host name"
-UNREACHABLE = (UNKNOWN_NAME, "Connection refused")
+UNREACHABLE = (UNKNOWN_NAME, "Connection refused", *map(os.strerror, UNUSABLE))
 # kazoo raises RuntimeError if responses arrive out of order
 FAILURES = (KazooException, KazooTimeoutError, OSError, RuntimeError)
 ENDED = (KeeperState.CLOSED, KeeperState.AUTH_FAILED)
@@ -77,7 +79,7 @@ MARKER_TIMEOUT_S = 2.0  # for each request; short, because the run does not depe
 class Connection:
     """A connection to an ensemble, with a limit (``timeout``, s) on every request. ``client`` is
     kazoo's. A server that lags returns old data: `sync` first makes it catch up with its leader.
-    ``connect``: how to reach the servers, if not directly."""
+    ``connect``: how to reach the servers, if not directly. It then resolves their names too."""
 
     def __init__(
         self,
@@ -86,18 +88,21 @@ class Connection:
         access: ZooKeeperAccess,
         clock: Threads,
         connect: Connect | None = None,
+        resolver: Resolver | None = None,
     ) -> None:
         self.hosts = hosts
         self.timeout = timeout
         self.access = access
         self.clock = clock
         self._connect = connect
+        self._resolver = resolver or Resolver()
         self._advice = ADVICE if connect else ADVICE + BY_SSH
         self._log = _KazooLog()
         self._opened = False
         self._session: tuple[int, bytes] | None = None
         self._reconnecting = clock.lock()
         try:
+            self._servers: list[tuple[str, int]] = collect_hosts(hosts)[0]
             self.client = self._make_client()
         except ValueError as error:
             raise UsageError(
@@ -108,14 +113,13 @@ class Connection:
     def _make_client(self) -> Any:
         """Return a client that is not connected yet. It continues our session, if there is one."""
         access = self.access
-        servers = len(collect_hosts(self.hosts)[0])
         options: dict[str, Any] = {
             "hosts": self.hosts,
             # by default, kazoo soon waits for minutes between two tries
             "connection_retry": {"max_tries": -1, "delay": 0.1, "max_delay": 1.0},
             "logger": self._log,
             "client_id": self._session,
-            "handler": _Handler(servers, access.tls, self._connect, self.clock),
+            "handler": _Handler(len(self._servers), access.tls, self._connect, self.clock),
             "use_ssl": access.tls is not None,
         }
         if access.login is not None:
@@ -129,16 +133,42 @@ class Connection:
             else:
                 options["auth_data"] = [("digest", f"{user}:{password}")]
         client = KazooClient(**options)
-        if self._connect is not None:  # perhaps this machine cannot look up the names of the hosts
-            client._connection._expand_client_hosts = lambda: [
-                (host, host, port) for host, port in client.hosts
-            ]
+        client._connection._expand_client_hosts = partial(self._list_addresses, client)
         return client
+
+    def _look_up(self) -> None:
+        if self._connect is None:
+            self._resolver.look_up(host for host, _port in self._servers)
+
+    def _list_addresses(self, client: Any) -> list[tuple[str, str, int]]:
+        """Return the name, the address and the port of each server, in the order in which kazoo
+        tries them. kazoo itself would look up one name after another, without a time limit."""
+        if self._connect is not None:  # perhaps this machine cannot look up the names of the hosts
+            return [(host, host, port) for host, port in client.hosts]
+        self._look_up()
+        servers = []
+        unresolved = []
+        for host, port in self._servers:
+            try:
+                servers += [(host, ip, port) for ip in self._resolver.addresses(host, self.timeout)]
+                self._log.reasons.pop(host, None)
+            except OSError as error:
+                LOG.debug("cannot resolve %s: %s", host, error)
+                self._log.reasons[host] = UNKNOWN_NAME
+                unresolved.append((host, port))
+        # Each address is a server, because one name may stand for the whole ensemble. kazoo and the
+        # handler divide the session's timeout by their number.
+        client.hosts = [(host, port) for host, _ip, port in servers] + unresolved
+        client.handler.servers = len(client.hosts)
+        random.shuffle(servers)
+        # A firewall may drop one family, so the one that last worked comes first.
+        return sorted(servers, key=lambda server: (":" in server[1]) != client.handler.uses_ipv6)
 
     def connect(self) -> None:
         """Connect for the first time; kazoo reconnects by itself afterwards. Raises
         `RegistryUnavailable`, at once if no server can be reached, else after ``timeout`` s, and
         `RegistryDenied` if the login is refused."""
+        self._look_up()
         reasons = self._log.reasons = {}
         self._log.is_refused = False
         until = self.clock.now() + self.timeout
@@ -391,10 +421,11 @@ class _KazooLog(logging.LoggerAdapter):  # type: ignore[type-arg]
     def log(self, level: int, msg: object, *args: Any, **options: Any) -> None:
         text = str(msg)
         if text.startswith("Connecting to"):
-            self._server = f"{in_brackets(args[0])}:{args[2]}"
+            host, ip, port = args[:3]
+            self._server = f"{in_brackets(host)}:{port}"
+            if ip != host:
+                self._server += f" ({ip})"
             self.reasons.setdefault(self._server, SILENT)
-        elif text.startswith("Cannot resolve"):
-            self.reasons[args[0]] = UNKNOWN_NAME
         elif text.startswith("Connection dropped"):
             self.reasons[self._server] = str(args[0]).removeprefix("socket connection error: ")
         elif text.startswith("AUTH_FAILED"):
@@ -416,7 +447,8 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
     ) -> None:
         super().__init__()
         self._connect = connect or self._connect_directly
-        self._servers = servers
+        self.servers = servers
+        self.uses_ipv6 = False  # for its last connection
         self._tls = tls
         self._clock = clock
         self._address: Any = None
@@ -424,7 +456,10 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
         self._unanswered_since: float | None = None
 
     def _connect_directly(self, address: Any, timeout: float) -> socket.socket:
-        connection: socket.socket = super().create_connection(address, timeout=timeout)
+        try:
+            connection: socket.socket = super().create_connection(address, timeout=timeout)
+        except TimeoutError as error:  # kazoo logs only its `strerror`, which is None
+            raise TimeoutError(errno.ETIMEDOUT, SILENT) from error
         return connection
 
     def create_connection(
@@ -434,9 +469,10 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
         self._unanswered_since = None
         if was_silent:  # kazoo has shuffled its list, but the other servers must come first
             raise TimeoutError(errno.ETIMEDOUT, SILENT)
-        connection = self._connect(address, timeout / self._servers)
+        connection = self._connect(address, timeout / self.servers)
         if self._tls is not None:
-            connection = self._tls.context.wrap_socket(connection, server_hostname=hostname)
+            connection = self._tls.wrap(connection, hostname)
+        self.uses_ipv6 = ":" in address[0]
         self._address = address
         self._socket = connection
         return connection
@@ -448,7 +484,7 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
         new request. Whenever it wakes without data from the server, it sends a request or a ping.
         Any data ends the silence, so a server that is only slow is kept."""
         is_main_loop = len(readers) == 2
-        if not is_main_loop or self._servers == 1:
+        if not is_main_loop or self.servers == 1:
             return super().select(readers, writers, errors, timeout)
         if self._unanswered_since is not None:
             remaining_s = self._unanswered_since + MAX_SILENCE_S - self._clock.now()

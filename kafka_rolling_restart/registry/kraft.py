@@ -93,6 +93,7 @@ class Kraft(Brokers):
     def connect(self) -> None:
         """Find a server that answers. Raises `RegistryUnavailable` if none does, and `Refused` for
         a cluster on ZooKeeper, or of Redpanda."""
+        self.client.look_up(self.servers)
         nodes = first_response(self.servers, self.client.cluster, self.timeout, self.clock)
         self._cluster_id = nodes.cluster_id
         if nodes.cluster_id.startswith("redpanda."):  # so that clients recognise it
@@ -103,6 +104,7 @@ class Kraft(Brokers):
             )
         self._refuse_several_clusters()
         self._remember(nodes)
+        self.client.look_up(self.addresses.values())
         self._may_migrate = nodes.fenced is None
         self._learn_modes(self.addresses, self.timeout)
         is_on_zookeeper = self._modes.on_zookeeper and not self._modes.in_kraft
@@ -458,6 +460,7 @@ class Kraft(Brokers):
         ports = dict(quorum.ports)
         hosts = [(voter, host) for voter, host in quorum.hosts if voter in quorum.voter_ids]
         self._voters = {voter: (host, ports.get(voter, 0)) for voter, host in hosts}
+        self.client.look_up(self._voters.values(), waits=False)  # their first ping waits
         return quorum
 
     def _missing_voters(self) -> str:

@@ -119,6 +119,7 @@ class ZooKeeper:
                 "from the cluster file; no broker was touched",
                 code="migration-kraft-leads",
             )
+        self._kafka.client.look_up(self._kafka.addresses.values())
         self._warnings = self._try_kafka(len(known))
         if self._migrates():
             text = (

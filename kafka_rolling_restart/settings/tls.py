@@ -1,6 +1,7 @@
 """Load TLS certificates and keys before the first connection, and explain TLS errors."""
 
 import re
+import socket
 import ssl
 import time
 from collections.abc import Callable, Iterator
@@ -49,6 +50,11 @@ class Tls:
     cert: str  # the name of the setting for the client certificate, for messages
     has_cert: bool = False  # a client certificate was given
     has_ca: bool = False  # CAs were given, which replace the system's
+
+    def wrap(self, connection: socket.socket, host: str) -> ssl.SSLSocket:
+        """Do the handshake with a host. The trailing dot of an absolute name is left out, because
+        it is invalid in SNI and in certificates. Raises `OSError`."""
+        return self.context.wrap_socket(connection, server_hostname=host.removesuffix("."))
 
     def explain(self, error: str) -> str:
         """Return an error of TLS in plain words, any other text unchanged."""

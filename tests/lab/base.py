@@ -65,6 +65,7 @@ class BaseLab(ABC):
     def __init__(self, agents: str = "", replication_factor: int = 3) -> None:
         self._agents = agents
         self._replication_factor = replication_factor
+        self.launcher: Sequence[str] = ()  # the words before the command line of each run
         self.hosts: list[Host] = []
         self.controllers: list[Host] = []  # dedicated KRaft controllers
         self._runs: list[BackgroundRun | LiveRun] = []
@@ -78,7 +79,7 @@ class BaseLab(ABC):
         self.directory = Path(tempfile.mkdtemp(prefix="kafka-lab-"))
         self._orphan_reaper = OrphanReaper(self.directory)
         try:
-            self._subnet = claim_subnet()
+            self._subnet = self._claim_subnet()
             self.ssh = SshDirectory(self.home)
             self.authority = CertificateAuthority(self.directory)
             self._write_stand_ins()
@@ -106,7 +107,7 @@ class BaseLab(ABC):
 
     @property
     def broker_list(self) -> list[str]:
-        return [f"{host.address}:{KAFKA_PORT}" for host in self.hosts]
+        return [host.endpoint(KAFKA_PORT) for host in self.hosts]
 
     @property
     def bootstrap(self) -> str:
@@ -143,6 +144,9 @@ class BaseLab(ABC):
     @abstractmethod
     def delete_stale_locks(self) -> None:
         """Delete the locks of runs that exited without releasing them."""
+
+    def _claim_subnet(self) -> Subnet:
+        return claim_subnet()
 
     def _discovery(self) -> Mapping[str, Any]:
         return {"broker_list": self.broker_list}
@@ -191,7 +195,7 @@ class BaseLab(ABC):
 
         If ``output`` is given, stdout and stderr go to that file.
         """
-        run = BackgroundRun(arguments, {**self.env, **(env or {})}, cwd, output)
+        run = BackgroundRun(arguments, {**self.env, **(env or {})}, cwd, output, self.launcher)
         self._runs.append(run)
         return run
 

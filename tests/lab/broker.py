@@ -9,6 +9,9 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
+from kafka_rolling_restart.registry.base import joined
+from kafka_rolling_restart.settings.access import in_brackets
+
 from .daemon import LabError, tail
 from .host_scripts import process
 from .jars import Jars
@@ -43,6 +46,9 @@ class Broker:
         self.address = address
         self.directory = directory
 
+    def endpoint(self, port: int) -> str:
+        return joined((self.address, port))
+
     @property
     def log(self) -> Path:
         return self.directory / process.LOG
@@ -53,14 +59,15 @@ class Broker:
 
     def install(self, jars: Jars, settings: Mapping[str, object], heap: str = "256m") -> None:
         properties = self.configure(settings)
-        agent_options = f"host={self.address},port={JOLOKIA_PORT},discoveryEnabled=false"
+        host = in_brackets(self.address)
+        agent_options = f"host={host},port={JOLOKIA_PORT},discoveryEnabled=false"
         # Kafka's own scripts also set kafka.logs.dir. The directory has no server.log unless a test
         # creates one.
         agents = [f"-javaagent:{jars.agent}={agent_options}", f"-Dkafka.logs.dir={self.directory}"]
         if jars.exporter is not None:
             rules = self.directory / "exporter.yaml"
             rules.write_text(EXPORTER_RULES)
-            agents.append(f"-javaagent:{jars.exporter}={self.address}:{EXPORTER_PORT}:{rules}")
+            agents.append(f"-javaagent:{jars.exporter}={self.endpoint(EXPORTER_PORT)}:{rules}")
         command = java_command(jars, self.directory, heap, "INFO", MAIN_CLASS, *agents)
         command.append(str(properties))
         _write_launcher(self.directory / process.LAUNCH_SCRIPT, self.directory, command)
@@ -136,7 +143,7 @@ class Broker:
     ) -> list[dict[str, Any]]:
         """Send a bulk request to Jolokia. Raise `OSError` if it does not respond in time."""
         # The observer asks five times a second, also for MBeans that the node does not have.
-        url = f"http://{self.address}:{JOLOKIA_PORT}/jolokia/?includeStackTrace=false"
+        url = f"http://{self.endpoint(JOLOKIA_PORT)}/jolokia/?includeStackTrace=false"
         with WITHOUT_PROXY.open(url, json.dumps(requests).encode(), timeout=timeout) as reply:
             responses: list[dict[str, Any]] = json.load(reply)
             return responses
@@ -144,7 +151,7 @@ class Broker:
     def warm_up_exporter(self) -> None:
         """Scrape the Prometheus exporter once. Its first scrape takes several times as long as the
         later ones, and on a busy machine more than the 3 s that some tests allow."""
-        url = f"http://{self.address}:{EXPORTER_PORT}/metrics"
+        url = f"http://{self.endpoint(EXPORTER_PORT)}/metrics"
         with WITHOUT_PROXY.open(url, timeout=FIRST_SCRAPE_TIMEOUT) as reply:
             reply.read()
 

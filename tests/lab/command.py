@@ -144,12 +144,13 @@ class BackgroundRun:
         env: Mapping[str, str],
         cwd: Path | None,
         output: Path | None = None,
+        launcher: Sequence[str] = (),
     ) -> None:
         self._started_at = time.monotonic()
         with open(output or os.devnull, "ab") as file, signals_as_at_a_terminal():
             stream = file if output else subprocess.PIPE
             self._process = subprocess.Popen(
-                command_line(arguments),
+                [*launcher, *command_line(arguments)],
                 env={**env, "PYTHONUNBUFFERED": "1"},
                 cwd=cwd,
                 stdin=subprocess.DEVNULL,

@@ -146,6 +146,7 @@ class _Server(ThreadingHTTPServer):
     def __init__(self, proxy: JmxProxy) -> None:
         self.proxy = proxy
         self._connections: set[socket.socket] = set()
+        self.address_family = socket.AF_INET6 if ":" in proxy.address else socket.AF_INET
         super().__init__((proxy.address, PORT), _Handler)
 
     def handle_error(self, request: object, client_address: object) -> None:

@@ -82,7 +82,7 @@ class KraftLab(BaseLab):
 
     @property
     def secure_bootstrap(self) -> str:
-        return ",".join(f"{host.address}:{SECURE_PORT}" for host in self.hosts)
+        return ",".join(host.endpoint(SECURE_PORT) for host in self.hosts)
 
     def client_properties(self, user: str, password: str) -> Path:
         module = "org.apache.kafka.common.security.scram.ScramLoginModule"

@@ -16,6 +16,8 @@ from kazoo.exceptions import KazooException  # type: ignore[import-untyped,unuse
 from kazoo.handlers.threading import KazooTimeoutError  # type: ignore[import-untyped,unused-ignore]
 from kazoo.retry import KazooRetry  # type: ignore[import-untyped,unused-ignore]
 
+from kafka_rolling_restart.registry.base import joined
+
 from .base import BOOT_TIMEOUT, CLUSTER_TYPE, REQUEST_TIMEOUT, TOPIC, BaseLab
 from .broker import ACTIVE_CONTROLLERS
 from .daemon import Daemon, wait_for
@@ -70,11 +72,11 @@ class Lab(BaseLab):
 
     @property
     def zookeeper(self) -> str:
-        return ",".join(f"{server.address}:{PORT}" for server in self.ensemble) + CHROOT
+        return ",".join(joined((server.address, PORT)) for server in self.ensemble) + CHROOT
 
     @property
     def secure_zookeeper(self) -> str:
-        return ",".join(f"{server.address}:{SECURE_PORT}" for server in self.ensemble) + CHROOT
+        return ",".join(joined((server.address, SECURE_PORT)) for server in self.ensemble) + CHROOT
 
     def configure(self, mode: Mode) -> None:
         """Write the properties of every broker; a broker reads them at its next start."""
@@ -137,7 +139,7 @@ class Lab(BaseLab):
         ]
         for server in self.ensemble:
             server.start()
-        self._set_cluster_id(",".join(f"{address}:{PORT}" for address in addresses))
+        self._set_cluster_id(",".join(joined((address, PORT)) for address in addresses))
         self.hosts = self._make_hosts(self._brokers)
         self.controllers = self._make_hosts(self._controllers, "kafka-controller", "kafka")
         for host in self.hosts:

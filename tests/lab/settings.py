@@ -17,7 +17,7 @@ Settings = dict[str, object]
 def zookeeper_settings(broker: Broker, zookeeper: str, replication_factor: int) -> Settings:
     return {
         "broker.id": broker.id,
-        "listeners": f"PLAINTEXT://{broker.address}:{KAFKA_PORT}",
+        "listeners": f"PLAINTEXT://{broker.endpoint(KAFKA_PORT)}",
         "zookeeper.connect": zookeeper,
         "zookeeper.session.timeout.ms": 6000,
         "zookeeper.connection.timeout.ms": 60000,
@@ -69,7 +69,7 @@ def secure_settings(
     if "broker" not in roles:
         return authorizer_settings
     scram = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
-    listeners = [*_listeners(node, roles), f"SASL_SSL://{node.address}:{SECURE_PORT}"]
+    listeners = [*_listeners(node, roles), f"SASL_SSL://{node.endpoint(SECURE_PORT)}"]
     return {
         **authorizer_settings,
         "listeners": ",".join(listeners),
@@ -90,15 +90,15 @@ def rack_of(broker: Broker, racks: int) -> Settings:
 
 
 def _quorum_voters(voters: Sequence[Broker]) -> str:
-    return ",".join(f"{voter.id}@{voter.address}:{CONTROLLER_PORT}" for voter in voters)
+    return ",".join(f"{voter.id}@{voter.endpoint(CONTROLLER_PORT)}" for voter in voters)
 
 
 def _listeners(node: Broker, roles: Sequence[str]) -> list[str]:
     listeners = []
     if "broker" in roles:
-        listeners.append(f"PLAINTEXT://{node.address}:{KAFKA_PORT}")
+        listeners.append(f"PLAINTEXT://{node.endpoint(KAFKA_PORT)}")
     if "controller" in roles:
-        listeners.append(f"{CONTROLLER_LISTENER}://{node.address}:{CONTROLLER_PORT}")
+        listeners.append(f"{CONTROLLER_LISTENER}://{node.endpoint(CONTROLLER_PORT)}")
     return listeners
 
 

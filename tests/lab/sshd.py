@@ -7,6 +7,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from kafka_rolling_restart.registry.base import joined
+
 from .daemon import Daemon, wait_for
 from .prerequisites import SYSTEM_PATH, program
 from .ssh_files import SSH_PORT, make_key
@@ -40,7 +42,7 @@ class Sshd(Daemon):
             "PATH": f"{scripts}:{SYSTEM_PATH}",
         }
         settings = {
-            "ListenAddress": f"{address}:{SSH_PORT}",
+            "ListenAddress": joined((address, SSH_PORT)),
             "HostKey": key,
             "AuthorizedKeysFile": self.authorized_keys,
             "PidFile": "none",

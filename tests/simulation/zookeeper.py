@@ -232,6 +232,9 @@ class SimulatedConnection(Connection):
     def _make_client(self) -> Client:
         return Client(self._ensemble, self.clock)
 
+    def _look_up(self) -> None:
+        """Simulated names must not reach a real name server."""
+
 
 class Registry(RecordingRegistry, ZooKeeper):
     """The tool's real ZooKeeper registry, already connected and with the members loaded."""

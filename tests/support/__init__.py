@@ -1,7 +1,7 @@
 """Code that several test files share. docs/development/contributing.rst says which world to use.
 
 - ``worlds``: Ready-made simulated clusters and schedules, built on `tests/simulation`.
-- ``fakes``: Fake Kafka nodes, ZooKeeper, metrics endpoints, shells and outputs.
+- ``fakes``: Fake Kafka nodes, ZooKeeper, metrics endpoints, a name server, shells and outputs.
 - ``samples``: Sample values and files, and data that was recorded from Kafka or a release.
 - ``readers``: Parsers for the tool's last lines, its reports and its manual.
 - ``local``: Real shells, terminals, processes and task files on this machine.

@@ -85,9 +85,10 @@ lab/test_prometheus.py::test_alerts_page_for_a_killed_run_and_an_incident_but_no
 systemd/test_everyday_causes.py::test_failed_disk_is_named_and_its_broker_is_restarted_after_the_repair
 lab/test_versions.py::test_kafka_3_9_is_upgraded_to_4[combined:True-version:3.9]
 lab/test_containers.py::test_containers_are_restarted_one_at_a_time_with_controlled_shutdowns
+# The default job behind a slow name server
+lab/test_networks.py::test_slow_name_server_changes_nothing_with_zookeeper_and_jmxproxy
 # Cells of the fault matrices
 lab/test_matrix.py::test_fault_has_the_expected_outcome_with_zookeeper[second-signal-post-stop]
-lab/test_matrix.py::test_fault_has_the_expected_outcome_with_zookeeper[stop-fails-stop]
 lab/test_matrix.py::test_fault_has_the_expected_outcome_with_zookeeper[metrics-stale-between]
 lab/test_matrix.py::test_fault_has_the_expected_outcome_with_zookeeper[zookeeper-10s-start]
 lab/test_matrix.py::test_fault_has_the_expected_outcome_with_zookeeper[ssh-cut-stop]

@@ -9,12 +9,14 @@ from collections.abc import Iterator, Mapping
 import pytest
 
 from tests.support.effort import IS_FULL
+from tests.support.fakes.name_server import name_server
 from tests.support.local.task_files import task_directory
 from tests.support.real_home import RealHome
 from tests.support.sleeps import Sleeps
 from tests.support.worlds.instant_zookeeper import instant_zookeeper
 
-__all__ = ["task_directory", "instant_zookeeper"]  # fixtures that any unit test may request
+# fixtures that any unit test may request
+__all__ = ["task_directory", "instant_zookeeper", "name_server"]
 
 # These environment variables configure the test run, so they are kept.
 INHERITED_VARIABLES = re.compile(r"PATH|TMPDIR|(COV|PYTEST)_\w+")

@@ -5,16 +5,16 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
 from kafka_rolling_restart import network
-from kafka_rolling_restart.network import Names, connect
+from kafka_rolling_restart.network import Resolver
+from tests.lab.host_scripts.process import wait_until
 
 IPV4_ADDRESS = "127.0.0.9"
 IPV6_ADDRESS = "2001:db8::1"
+NEW_ADDRESS = "127.0.0.10"
 HOST = ("kafka1", 9092)
 REFUSED = ConnectionRefusedError(errno.ECONNREFUSED, "refused")
 NO_IPV6 = OSError(errno.ENETUNREACH, os.strerror(errno.ENETUNREACH))
@@ -24,55 +24,46 @@ class FakeConnection:
     timeout = 0.0
     has_tcp_nodelay = False
 
-    def settimeout(self, timeout: float) -> None:
+    def settimeout(self, timeout):
         self.timeout = timeout
 
-    def setsockopt(self, *option: int) -> None:
+    def setsockopt(self, *option):
         self.has_tcp_nodelay = option == (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
 
 CONNECTED = FakeConnection()
 
 
-class FakeNetwork:
-    """Fake DNS and TCP. ``outcomes`` maps each address to a connection or an error.
+class FakeTcp:
+    """``outcomes`` maps each address to a connection or an error."""
 
-    Lookups hang while the ``dns_responding`` event is cleared.
-    """
+    def __init__(self):
+        self.outcomes = {IPV4_ADDRESS: CONNECTED, NEW_ADDRESS: CONNECTED}
+        self.attempts = []
+        self.timeouts = []
 
-    def __init__(self) -> None:
-        self.outcomes: dict[str, object] = {}
-        self.dns_fails = False  # if true, every lookup fails immediately
-        self.attempts: list[str] = []
-        self.lookup_count = 0
-        self.dns_responding = threading.Event()
-        self.dns_responding.set()
-
-    def look_up(self, _host: str, port: int, *_args: object) -> list[tuple[Any, ...]]:
-        assert self.dns_responding.wait(10)
-        self.lookup_count += 1
-        if self.dns_fails:
-            raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
-        addresses = [(socket.AF_INET6, IPV6_ADDRESS), (socket.AF_INET, IPV4_ADDRESS)]
-        return [
-            (family, socket.SOCK_STREAM, 6, "", (address, port)) for family, address in addresses
-        ]
-
-    def connect(self, address: tuple[str, int], _timeout: float) -> object:
+    def connect(self, address, timeout):
         self.attempts.append(address[0])
+        self.timeouts.append(timeout)
         outcome = self.outcomes[address[0]]
         if isinstance(outcome, Exception):
             raise outcome
         return outcome
 
 
-@pytest.fixture
-def fake_network(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeNetwork]:
-    fake = FakeNetwork()
-    monkeypatch.setattr(socket, "getaddrinfo", fake.look_up)
+@pytest.fixture(autouse=True)
+def tcp(monkeypatch, name_server):
+    """The name server lists the IPv6 address first."""
+    name_server.records["kafka1"] = [IPV6_ADDRESS, IPV4_ADDRESS]
+    fake = FakeTcp()
     monkeypatch.setattr(socket, "create_connection", fake.connect)
-    yield fake
-    fake.dns_responding.set()
+    return fake
+
+
+@pytest.fixture
+def always_stale(monkeypatch):
+    monkeypatch.setattr(network, "FRESH_S", 0.0)
+    monkeypatch.setattr(network, "LOOK_UP_AGAIN_S", 0.05)
 
 
 @pytest.mark.parametrize(
@@ -82,20 +73,37 @@ def fake_network(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeNetwork]:
         (REFUSED, CONNECTED, [IPV4_ADDRESS, IPV6_ADDRESS]),
     ],
 )
-def test_connect_finds_the_working_address_without_waiting_for_broken_ipv6(
-    fake_network: FakeNetwork,
-    ipv4_outcome: object,
-    ipv6_outcome: object,
-    expected_attempts: list[str],
-) -> None:
-    """DNS lists the IPv6 address first, but the IPv4 address must be tried first."""
-    fake_network.outcomes = {IPV4_ADDRESS: ipv4_outcome, IPV6_ADDRESS: ipv6_outcome}
+def test_ipv4_comes_first(tcp, ipv4_outcome, ipv6_outcome, expected_attempts):
+    tcp.outcomes = {IPV4_ADDRESS: ipv4_outcome, IPV6_ADDRESS: ipv6_outcome}
 
-    assert connect(HOST, timeout=1.0, names={}) == CONNECTED
-    assert fake_network.attempts == expected_attempts
+    assert Resolver().connect(HOST, timeout=1.0) == CONNECTED
+    assert tcp.attempts == expected_attempts
     # The connection attempts share the timeout, but each later read gets all of it.
+    assert tcp.timeouts[0] <= 0.5
     assert CONNECTED.timeout == 1.0
     assert CONNECTED.has_tcp_nodelay
+
+
+def test_address_that_last_worked_comes_first_also_for_a_new_port(tcp):
+    resolver = Resolver()
+    resolver.connect(("kafka1", 22), timeout=1.0)
+    tcp.outcomes = {IPV4_ADDRESS: TimeoutError(), IPV6_ADDRESS: CONNECTED}
+    resolver.connect(HOST, timeout=1.0)
+    tcp.outcomes[IPV4_ADDRESS] = CONNECTED
+    tcp.attempts.clear()
+
+    for port in (9092, 9090, 22):
+        resolver.connect(("kafka1", port), timeout=1.0)
+
+    assert tcp.attempts == [IPV6_ADDRESS, IPV6_ADDRESS, IPV4_ADDRESS]
+
+
+def test_silent_address_gets_one_second_after_a_refusal(tcp):
+    tcp.outcomes = {IPV4_ADDRESS: REFUSED, IPV6_ADDRESS: TimeoutError()}
+
+    with pytest.raises(OSError, match=f"{IPV4_ADDRESS} refused .* {IPV6_ADDRESS} did not respond"):
+        Resolver().connect(HOST, timeout=30.0)
+    assert tcp.timeouts[1] == 1.0
 
 
 @pytest.mark.parametrize(
@@ -103,65 +111,119 @@ def test_connect_finds_the_working_address_without_waiting_for_broken_ipv6(
     [
         (REFUSED, REFUSED, ConnectionRefusedError),
         (REFUSED, NO_IPV6, ConnectionRefusedError),  # this machine has no IPv6
-        (REFUSED, TimeoutError(), TimeoutError),  # the broker may be running at the IPv6 address
-        (TimeoutError(), REFUSED, TimeoutError),
+        (REFUSED, TimeoutError(), OSError),  # the broker may be running at the IPv6 address
+        (TimeoutError(), REFUSED, OSError),
+        (TimeoutError(), NO_IPV6, TimeoutError),
         (NO_IPV6, NO_IPV6, OSError),
     ],
 )
 def test_connection_is_refused_only_if_every_reachable_address_refuses(
-    fake_network: FakeNetwork,
-    ipv4_outcome: OSError,
-    ipv6_outcome: OSError,
-    expected_error: type[OSError],
-) -> None:
-    fake_network.outcomes = {IPV4_ADDRESS: ipv4_outcome, IPV6_ADDRESS: ipv6_outcome}
+    tcp, ipv4_outcome, ipv6_outcome, expected_error
+):
+    tcp.outcomes = {IPV4_ADDRESS: ipv4_outcome, IPV6_ADDRESS: ipv6_outcome}
     with pytest.raises(OSError) as raised:
-        connect(HOST, timeout=1.0, names={})
+        Resolver().connect(HOST, timeout=1.0)
     assert type(raised.value) is expected_error
 
 
-def test_name_is_resolved_again_only_when_its_cache_entry_is_stale(
-    fake_network: FakeNetwork, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_address_family_restricts_the_addresses(tcp):
+    tcp.outcomes[IPV6_ADDRESS] = CONNECTED
+    resolver = Resolver()
+    resolver.connect(HOST, timeout=1.0)
+
+    resolver.connect(HOST, timeout=1.0, family=socket.AF_INET6)
+
+    assert tcp.attempts == [IPV4_ADDRESS, IPV6_ADDRESS]
+
+
+def test_name_is_resolved_again_only_when_its_result_is_stale(name_server, monkeypatch):
     now = 100.0
     monkeypatch.setattr(time, "monotonic", lambda: now)
-    fake_network.outcomes = {IPV4_ADDRESS: CONNECTED}
-    dns_cache: Names = {}
+    resolver = Resolver()
 
-    # A cache entry is fresh for 1 s, so only the connections at 100.0 s and 101.1 s need a lookup.
-    for now, expected_lookups in ((100.0, 1), (100.9, 1), (101.1, 2), (102.0, 2)):
-        connect(HOST, timeout=1.0, names=dns_cache)
-        assert fake_network.lookup_count == expected_lookups, now
+    # A result is fresh for 1 s, so only the connections at 100.0 s and 101.1 s need a look-up.
+    for now, expected_look_ups in ((100.0, 1), (100.9, 1), (101.1, 2), (102.0, 2)):
+        resolver.connect(HOST, timeout=1.0)
+        assert name_server.asked["kafka1"] == expected_look_ups, now
 
 
-def test_cached_address_is_used_during_a_dns_outage(
-    fake_network: FakeNetwork, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(network, "LOOK_UP_AGAIN_S", 0.05)  # the lookup timeout for a cached name
-    monkeypatch.setattr(network, "FRESH_S", 0.0)  # every connection attempts a new lookup
-    fake_network.outcomes = {IPV4_ADDRESS: CONNECTED}
-    dns_cache: Names = {}
-    connect(HOST, timeout=1.0, names=dns_cache)  # fills the cache
+def test_known_address_is_used_during_a_dns_outage(name_server, always_stale):
+    resolver = Resolver()
+    resolver.connect(HOST, timeout=1.0)
 
-    fake_network.dns_responding.clear()  # lookups now hang
-    assert connect(HOST, timeout=10.0, names=dns_cache) == CONNECTED
-
-    fake_network.dns_responding.set()
-    fake_network.dns_fails = True
-    assert connect(HOST, timeout=10.0, names=dns_cache) == CONNECTED
-
-    # Without a cached address, both kinds of outage are errors.
+    name_server.is_down = True
+    assert resolver.connect(HOST, timeout=10.0) == CONNECTED
     with pytest.raises(socket.gaierror):
-        connect(HOST, timeout=1.0, names={})
-    fake_network.dns_responding.clear()
+        Resolver().connect(HOST, timeout=1.0)
+
+    name_server.responding.clear()
+    assert resolver.connect(HOST, timeout=10.0) == CONNECTED
     with pytest.raises(TimeoutError, match="cannot resolve kafka1"):
-        connect(HOST, timeout=0.05, names={})
+        Resolver().connect(HOST, timeout=0.05)
+
+
+def test_name_that_was_removed_loses_its_addresses_until_it_is_back(name_server, monkeypatch):
+    monkeypatch.setattr(network, "FRESH_S", 0.0)
+    resolver = Resolver()
+    resolver.connect(HOST, timeout=1.0)
+
+    name_server.records.clear()
+    with pytest.raises(socket.gaierror):
+        resolver.connect(HOST, timeout=1.0)
+
+    name_server.records["kafka1"] = [NEW_ADDRESS]
+    assert resolver.connect(HOST, timeout=1.0) == CONNECTED
+
+
+def test_late_answer_is_kept_and_only_one_look_up_is_in_flight(name_server, tcp, always_stale):
+    resolver = Resolver()
+    resolver.connect(HOST, timeout=1.0)
+    name_server.responding.clear()
+    name_server.records["kafka1"] = [NEW_ADDRESS]
+
+    for _ in range(3):
+        resolver.connect(HOST, timeout=1.0)
+    assert tcp.attempts == [IPV4_ADDRESS] * 4
+    assert wait_until(lambda: name_server.asked["kafka1"] == 2, timeout=5)
+
+    name_server.delay_s = 0.1  # every answer is too late for the connection that asked for it
+    name_server.responding.set()
+    assert wait_until(lambda: resolver.addresses("kafka1", 1.0) == [NEW_ADDRESS], timeout=5)
+
+
+def test_look_ups_of_1000_names_run_on_a_bounded_number_of_threads(name_server):
+    hosts = [f"kafka{number}" for number in range(1000)]
+    name_server.records = dict.fromkeys(hosts, [IPV4_ADDRESS])
+    name_server.responding.clear()
+    resolver = Resolver()
+    thread_count = threading.active_count()
+
+    resolver.begin(hosts)
+    assert wait_until(lambda: len(name_server.asked) == 128, timeout=5)
+    assert threading.active_count() <= thread_count + 128
+
+    name_server.responding.set()
+    resolver.look_up(hosts)
+    assert name_server.asked == dict.fromkeys(hosts, 1)
+
+
+def test_name_that_never_resolves_is_waited_for_only_once(name_server, monkeypatch):
+    monkeypatch.setattr(network, "LOOK_UP_S", 0.05)
+    name_server.hanging.add("kafka1")
+    resolver = Resolver()
+    resolver.look_up(["kafka1"])
+    later = time.monotonic() + 600
+    monkeypatch.setattr(time, "monotonic", lambda: later)
+    monkeypatch.setattr(network, "LOOK_UP_S", 600)
+
+    resolver.look_up(["kafka1"])
+    with pytest.raises(TimeoutError, match="cannot resolve kafka1"):  # before the answer comes
+        resolver.connect(HOST, timeout=600)
 
 
 @pytest.mark.parametrize("host", ["5", "0x7f000001", "127.1"])
-def test_numeric_host_name_is_rejected(fake_network: FakeNetwork, host: str) -> None:
+def test_numeric_host_name_is_rejected(tcp, host):
     """Such a name can come from HostName in an SSH configuration, or from a listener."""
     with pytest.raises(socket.gaierror, match="is not a valid host: it would be interpreted"):
-        connect((host, 22), timeout=1.0, names={})
-    assert fake_network.lookup_count == 0
-    assert fake_network.attempts == []
+        Resolver().connect((host, 22), timeout=1.0)
+    assert tcp.attempts == []

@@ -68,6 +68,7 @@ class SshHost:
     def connect(self) -> "SshSession":
         """Log in. Raises `SshError` with what to do next."""
         login = Connecting(self._target, self._access)
+        login.look_up()
         login.wait_for_turn()
         began = time.monotonic()
         try:

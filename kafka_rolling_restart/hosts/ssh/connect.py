@@ -35,7 +35,7 @@ from kafka_rolling_restart.hosts.ssh.login import (
     log_in_without_credentials,
 )
 from kafka_rolling_restart.local_system import limit_unacknowledged_time
-from kafka_rolling_restart.network import Names, connect
+from kafka_rolling_restart.network import Resolver
 
 TCP_ACK_TIMEOUT_S = 30  # without an acknowledgement, until a connection counts as broken
 KEEPALIVE_S = 10
@@ -155,7 +155,7 @@ class Access:
     warn: Warn  # reports new host keys
     known_hosts: KnownHosts = field(default_factory=KnownHosts)
     turns: dict[str, Turns] = field(default_factory=dict)  # by the first host of a route
-    names: Names = field(default_factory=dict)
+    resolver: Resolver = field(default_factory=Resolver)
     sleep: Callable[[float], None] = time.sleep
 
 
@@ -171,6 +171,13 @@ class Connecting:
         first = self._route[0]
         first_host = "" if first.proxy_command else f"{first.address} {first.port}"
         self._turns = access.turns.setdefault(first_host, Turns())
+
+    def look_up(self) -> None:
+        """Look up the first host of the route, unless a ProxyCommand connects to it. As in OpenSSH,
+        this is not part of ConnectTimeout. Each other host is resolved by its jump host."""
+        first = self._route[0]
+        if not first.proxy_command:
+            self._access.resolver.look_up([first.address], first.family)
 
     def wait_for_turn(self) -> None:
         """Wait until the first host of the route has few unfinished logins. All ProxyCommands are
@@ -227,7 +234,7 @@ class Connecting:
                 "direct-tcpip", address, ("127.0.0.1", 0), timeout=limit
             )
             return self.links.add(channel)
-        connection = self.links.add(connect(address, limit, self._access.names, target.family))
+        connection = self.links.add(self._access.resolver.connect(address, limit, target.family))
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         # keepalives alone do not notice that nobody acknowledges them
         limit_unacknowledged_time(connection, TCP_ACK_TIMEOUT_S)

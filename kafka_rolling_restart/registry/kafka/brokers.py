@@ -77,7 +77,9 @@ class Brokers:
         return max(until - self.clock.now(), 0.2)
 
     def ping(self, addresses: Mapping[int, Address], timeout: float) -> dict[int, ListenerStatus]:
-        """Return whether each listener answers within ``timeout`` s, plus the network's share."""
+        """Return whether each listener answers within ``timeout`` s, plus the network's share. The
+        first look-up of its name is not part of that time."""
+        self.client.look_up(addresses.values())
         return self.client.serves(addresses, timeout + PING_TRIPS * self.client.round_trip_s)
 
     def advertised_address(self, broker_id: int) -> str:

@@ -8,7 +8,7 @@ name lookup, connecting, TLS, authentication and response.
 
 import logging
 from collections import deque
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
@@ -30,7 +30,6 @@ from kafka.protocol.admin.groups import ListGroupsRequest
 from kafka.protocol.consumer import ListOffsetsRequest
 from kafka.protocol.metadata import ApiVersionsRequest, MetadataRequest
 
-from kafka_rolling_restart import network
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
@@ -43,6 +42,7 @@ from kafka_rolling_restart.model.cluster_state import (
 )
 from kafka_rolling_restart.model.membership import ListenerStatus
 from kafka_rolling_restart.model.verdict import some
+from kafka_rolling_restart.network import Connect, Resolver
 from kafka_rolling_restart.parallel import Threads
 from kafka_rolling_restart.registry.base import Address, joined, reason_of
 from kafka_rolling_restart.registry.kafka import configs
@@ -123,7 +123,7 @@ class Minimums(NamedTuple):
 
 class KafkaClient:
     """Asks single nodes, from any thread. Each ``timeout`` (s) is for the whole request.
-    ``connect``: how to reach them, if not directly.
+    ``connect``: how to reach them, if not directly. It then resolves their names too.
 
     ``round_trip_s`` is the usual round-trip time, 0 until it is measured. It is the minimum of the
     recent ones, so that a paused broker does not inflate it.
@@ -132,13 +132,19 @@ class KafkaClient:
     round_trip_s: float = 0.0
 
     def __init__(
-        self, access: KafkaAccess, clock: Clock, connect: network.Connect | None = None
+        self,
+        access: KafkaAccess,
+        clock: Clock,
+        connect: Connect | None = None,
+        resolver: Resolver | None = None,
     ) -> None:
         self.access = access
         self._logins = Logins(access, clock)
         self._clock = clock
         self._advice = ADVICE if connect else ""
-        self._connect = connect or partial(network.connect, names={})
+        self._is_direct = connect is None
+        self._resolver = resolver or Resolver()
+        self._connect = connect or self._resolver.connect
         self._sees_all_topics = False  # as far as we know
         self._pool: Pool[Any] = Pool(clock)
         self._round_trips: deque[float] = deque(maxlen=20)
@@ -146,6 +152,12 @@ class KafkaClient:
     def close(self) -> None:
         """Close the idle connections. Later requests still work, each on a new connection."""
         self._pool.close()
+
+    def look_up(self, addresses: Iterable[Address], waits: bool = True) -> None:
+        """Look up the hosts of these addresses ahead of their requests, see `Resolver.look_up`."""
+        if self._is_direct:
+            look_up = self._resolver.look_up if waits else self._resolver.begin
+            look_up(host for host, _port in addresses)
 
     @contextmanager
     def open(self, address: Address, timeout: float) -> Iterator[Session]:

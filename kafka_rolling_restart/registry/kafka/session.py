@@ -72,9 +72,7 @@ class Session:
             if self.access.tls is not None:
                 self._timeout_reason = "no response to the TLS handshake"
                 self._socket.settimeout(self._remaining())
-                self._socket = self.access.tls.context.wrap_socket(
-                    self._socket, server_hostname=self.address[0]
-                )
+                self._socket = self.access.tls.wrap(self._socket, self.address[0])
 
     def close(self) -> None:
         self._socket.close()

@@ -26,8 +26,8 @@ from kafka.protocol.metadata import ApiVersionsRequest, FindCoordinatorRequest, 
 from kafka.protocol.producer import ProduceRequest
 from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
-from kafka_rolling_restart import network
 from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.network import Resolver
 from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
@@ -380,7 +380,7 @@ class FakeCluster(StrictAttributes):
             if any(address == self.nodes[node_id].address for node_id in self.cut_off):
                 clock.sleep(timeout)
                 raise TimeoutError("no connection")
-            return network.connect(address, timeout, {})
+            return Resolver().connect(address, timeout)
 
         return KafkaClient(KafkaAccess(), clock, connect)
 

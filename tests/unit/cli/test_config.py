@@ -334,6 +334,16 @@ def test_invalid_bootstrap_server_is_rejected(servers: str) -> None:
 
 
 @pytest.mark.parametrize(
+    ("servers", "is_ipv6"),
+    [("fd99::1:9092", True), ("k1:9092,SSL://::1", True), ("k1", False), ("k1:9092:1", False)],
+)
+def test_brackets_are_suggested_only_for_an_ipv6_address(servers, is_ipv6):
+    with pytest.raises(UsageError) as raised:
+        of_bootstrap(servers)
+    assert ("in brackets" in str(raised.value)) == is_ipv6
+
+
+@pytest.mark.parametrize(
     "servers",
     ["k1:9092, [::1]:9093", "k1:9092,[::1]:9093,", "PLAINTEXT://k1:9092,SSL://[::1]:9093"],
 )

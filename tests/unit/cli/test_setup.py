@@ -5,8 +5,11 @@ from datetime import datetime, timedelta
 import pytest
 
 from kafka_rolling_restart.cli.arguments import parse
+from kafka_rolling_restart.cli.metrics_sources import sources_of
 from kafka_rolling_restart.cli.setup import make_setup
+from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError
+from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.output.report import Report
 from tests.support.fakes.common import CapturedOutput
 
@@ -36,6 +39,17 @@ def test_notify_command_that_is_replaced_by_another_gets_a_warning(second, count
     make_setup(parse(argv), argv, environ={}, ask=None, report=report).follow()
 
     assert "".join(console.errors).count("[notify-failed]") == count
+
+
+def test_kafka_zookeeper_metrics_and_ssh_share_one_resolver():
+    argv = ["--zookeeper=127.0.0.1:1"]
+    setup = make_setup(parse(argv), argv, environ={}, ask=None, report=Report(CapturedOutput()))
+    metrics = sources_of(setup, {1: Broker(1, "127.0.0.1")}, Clock(), shells={})[1]
+
+    assert setup.registry._kafka.client._resolver is setup.resolver
+    assert setup.registry._connection._resolver is setup.resolver
+    assert metrics.resolver is setup.resolver
+    assert setup.hosts.access.resolver is setup.resolver
 
 
 def test_metrics_without_credentials_allow_an_unrelated_ssh_host() -> None:

@@ -10,7 +10,6 @@ import socket
 import ssl
 import struct
 import sys
-import threading
 import time
 from collections.abc import Iterator
 from operator import xor
@@ -29,6 +28,7 @@ from kafka_rolling_restart.model.cluster_state import Partition, Replicas, Topic
 from kafka_rolling_restart.model.membership import ListenerStatus
 from kafka_rolling_restart.registry.base import Address
 from kafka_rolling_restart.registry.group_lock import GROUP, GroupLock
+from kafka_rolling_restart.registry.kafka.brokers import Brokers
 from kafka_rolling_restart.registry.kafka.client import (
     ELECTIONS_AT_ONCE,
     KafkaClient,
@@ -824,13 +824,25 @@ def test_over_ssh_is_advised_only_if_it_is_not_used() -> None:
         assert ("add --over-ssh" in raised.value.advice) == is_advised
 
 
-def test_dns_lookup_respects_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
-    lookup_may_finish = threading.Event()
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: lookup_may_finish.wait(TIMEOUT_S))
-    with pytest.raises(KafkaUnavailable, match="cannot resolve .* within 0.1 s"):
-        make_client().cluster(("127.0.0.1", 9092), TINY_TIMEOUT_S)
+def test_dns_lookup_respects_the_deadline(name_server) -> None:
+    name_server.responding.clear()
+    with pytest.raises(KafkaUnavailable, match="cannot resolve kafka1 within 0.1 s"):
+        make_client().cluster(("kafka1", 9092), TINY_TIMEOUT_S)
 
-    lookup_may_finish.set()
+
+def test_first_look_up_is_not_part_of_a_ping(node: FakeKafka, name_server) -> None:
+    name_server.records["kafka1"] = [node.address[0]]
+    name_server.delay_s = 0.6
+    brokers = Brokers(make_client(), Clock(), TIMEOUT_S)
+
+    assert brokers.ping({1: ("kafka1", node.address[1])}, timeout=0.5)[1].serves
+
+
+def test_names_are_not_looked_up_locally_over_ssh(node: FakeKafka, name_server) -> None:
+    client = KafkaClient(KafkaAccess(), Clock(), lambda *_: socket.create_connection(node.address))
+
+    assert Brokers(client, Clock(), TIMEOUT_S).ping({1: ("kafka1", 9092)}, TIMEOUT_S)[1].serves
+    assert not name_server.asked
 
 
 def test_connection_falls_back_to_the_second_address_of_a_name(node: FakeKafka) -> None:

@@ -14,6 +14,7 @@ import pytest
 from kazoo.exceptions import ConnectionLoss, InvalidACLError, NoAuthError
 from kazoo.protocol.states import KeeperState
 
+from kafka_rolling_restart import network
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import (
     EndedEarly,
@@ -448,7 +449,7 @@ def test_unreachable_servers_are_reported_before_the_timeout(hosts, expected_rea
     assert time.monotonic() - started_at < 25
 
 
-def test_server_names_are_resolved_remotely_over_ssh() -> None:
+def test_server_names_are_resolved_remotely_over_ssh(name_server) -> None:
     """`connect` stands in for the SSH tunnel. A local lookup of the host name would fail."""
 
     def connect(address: tuple[str, int], _timeout: float) -> socket.socket:
@@ -468,6 +469,7 @@ def test_server_names_are_resolved_remotely_over_ssh() -> None:
             connection.connect()
         listener.shutdown(socket.SHUT_RDWR)
     assert server.connection_count == 1
+    assert not name_server.asked
 
 
 def test_closed_connection_suggests_bootstrap_server() -> None:
@@ -576,6 +578,50 @@ def test_connection_succeeds_if_one_of_two_servers_is_silent() -> None:
             listener.shutdown(socket.SHUT_RDWR)
 
 
+def test_names_are_looked_up_before_the_timeout_begins_and_one_may_hang(name_server, monkeypatch):
+    monkeypatch.setattr(network, "LOOK_UP_S", 0.7)
+    name_server.records["zk2"] = ["127.0.0.1"]
+    name_server.delay_s = 0.6
+    name_server.hanging.add("zk1")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        server = FakeZooKeeperServer(listener)
+        hosts = f"zk1,zk2:{listener.getsockname()[1]}"
+        with closing(Connection(hosts, 0.6, ZooKeeperAccess(), THREADS)) as connection:
+            connection.connect()
+        listener.shutdown(socket.SHUT_RDWR)
+    assert server.connection_count == 1
+
+
+def test_look_up_that_hangs_is_named_as_the_cause(name_server, monkeypatch):
+    monkeypatch.setattr(network, "LOOK_UP_S", 0.05)
+    name_server.hanging.add("zk1")
+    connection = Connection("zk1", 0.05, ZooKeeperAccess(), THREADS)
+
+    with pytest.raises(RegistryUnavailable, match="zk1: cannot resolve"), closing(connection):
+        connection.connect()
+
+
+def test_each_address_of_a_name_is_reported(name_server):
+    name_server.records["zk"] = ["127.0.0.1", "127.0.0.2"]
+    connection = Connection("zk:1", 30, ZooKeeperAccess(), THREADS)
+
+    with pytest.raises(RegistryUnavailable) as raised, closing(connection):
+        connection.connect()
+    assert f"zk:1 (127.0.0.1): {REFUSED}, zk:1 (127.0.0.2): {REFUSED}" in str(raised.value)
+
+
+def test_address_family_that_last_worked_comes_first(name_server):
+    name_server.records = {f"zk{n}": [f"2001:db8::{n}", f"127.0.0.{n}"] for n in (1, 2, 3)}
+    client = Connection("zk1,zk2,zk3", 5.0, ZooKeeperAccess(), THREADS).client
+
+    def first_three():
+        return {ip for _host, ip, _port in client._connection._expand_client_hosts()[:3]}
+
+    assert first_three() == {"127.0.0.1", "127.0.0.2", "127.0.0.3"}
+    client.handler.uses_ipv6 = True
+    assert first_three() == {"2001:db8::1", "2001:db8::2", "2001:db8::3"}
+
+
 @contextmanager
 def unresponsive_port() -> Iterator[int]:
     """Yield a port whose backlog is full, so connections time out as if the host were
@@ -655,6 +701,26 @@ def test_silent_server_is_left_despite_frequent_requests():
 
         assert sync_until_answered(connection, limit_s=30)
         assert connection.clock.now() >= 6
+        assert [relay.connection_count for relay in relays] == [1, 1]
+
+
+def test_silent_address_is_left_for_another_of_the_same_name(name_server):
+    name_server.records["zk"] = ["127.0.0.1", "127.0.0.2"]
+    with ExitStack() as stack:
+        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        stack.callback(listener.shutdown, socket.SHUT_RDWR)
+        FakeZooKeeperServer(listener)
+        relays = [Relay(listener.getsockname()) for _ in range(2)]
+        port = stack.enter_context(listening(relays[0].serve, "127.0.0.1"))
+        stack.enter_context(listening(relays[1].serve, "127.0.0.2", port))
+        connection = Connection(f"zk:{port}", 5.0, ZooKeeperAccess(), HurriedClock())
+        stack.enter_context(closing(connection)).connect()
+        connection.clock.started_at = time.monotonic()
+        (in_use,) = [relay for relay in relays if relay.connection_count]
+        in_use.forwarding.clear()
+        stack.callback(in_use.forwarding.set)
+
+        assert sync_until_answered(connection, limit_s=30)
         assert [relay.connection_count for relay in relays] == [1, 1]
 
 

@@ -165,6 +165,7 @@ def test_controller_options_are_suggested_if_a_controller_shares_a_host(is_broke
     ) as raised:
         require_own_commands(nodes, command_templates("stop", "start"), SshOptions().name)
     assert ("--controller-stop-command" in str(raised.value)) != is_broker
+    assert "--ssh-host" in str(raised.value)  # for brokers that share a name behind a gateway
 
 
 def command_templates(stop_command: str, start_command: str) -> Callable[[Broker], tuple[str, str]]:

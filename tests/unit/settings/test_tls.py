@@ -94,6 +94,15 @@ def test_host_name_is_verified_through_an_ssh_tunnel(ca: CertificateAuthority) -
     assert "its certificate does not match the host name" in reason
 
 
+def test_name_with_a_trailing_dot_is_verified_without_it(ca, name_server) -> None:
+    name_server.records = dict.fromkeys(["kafka1.test.", "kafka2.test."], ["127.0.0.1"])
+    with https_server(ca.issue("server", "kafka1.test")) as port:
+        access = MetricsAccess(port=port, prefix="jmxproxy/n", timeout=5, tls=client_tls(ca.file))
+        assert JmxProxy("kafka1.test.", access, Clock()).read().metrics is not None
+        reason = JmxProxy("kafka2.test.", access, Clock()).read().reason
+    assert "its certificate does not match the host name" in reason
+
+
 @pytest.mark.parametrize("has_variable", [True, False], ids=["environment", "terminal"])
 def test_passphrase_comes_from_a_variable_or_a_prompt(
     ca: CertificateAuthority, has_variable: bool
