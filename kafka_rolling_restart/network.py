@@ -16,7 +16,9 @@ from kafka_rolling_restart.parallel import in_background
 
 # The timeout for the first look-up of a name. If the first name server is down, each takes 5 s.
 LOOK_UP_S = 10.0
-LOOK_UP_AGAIN_S = 0.5  # the timeout for a later look-up, after which the last result is used
+LOOK_UP_AGAIN_S = 0.5  # the timeout for a later look-up, after which known addresses are used
+SLOW_FOR_S = 30.0  # after a look-up that took longer than that, the next ones are not waited for
+OTHER_SERVERS_S = 2.0  # once one name in a list of servers has resolved, the time for the others
 # How long a result is reused. One reading of metrics connects to its host several times.
 FRESH_S = 1.0
 MAX_LOOK_UPS = 128  # at a time; each needs a thread and a socket
@@ -57,6 +59,10 @@ def explain_invalid_host(host: str) -> str:
     )
 
 
+class LookUpTimedOut(TimeoutError):
+    """No name server has answered in time."""
+
+
 @dataclass
 class _Name:
     """What is known about one host name. Times are monotonic (s)."""
@@ -67,9 +73,13 @@ class _Name:
     began_at: float = 0.0  # of its latest look-up, which may still be in flight
     expires_at: float = -math.inf  # of the result; never, while a look-up is in flight
     finished: threading.Event = field(default_factory=threading.Event)
-    is_slow: bool = False  # its last look-up took longer than `LOOK_UP_AGAIN_S`
+    slow_until: float = -math.inf  # see `SLOW_FOR_S`
     # The address that last accepted a connection: for each port, and under None for any port.
     working: dict[int | None, str] = field(default_factory=dict)
+
+    @property
+    def has_addresses(self) -> bool:
+        return isinstance(self.result, Sequence)
 
     def wait(self, timeout: float) -> None:
         """Wait for the look-up in flight, until ``timeout`` s after it began."""
@@ -80,7 +90,7 @@ class Resolver:
     """The names and addresses of a run, which all its direct connections and threads share.
 
     The system's look-ups have no time limit, so they run on other threads, at most one for each
-    name. An answer is kept however late it arrives. Until then, the previous result is used.
+    name. An answer is kept however late it arrives. Until then, the known addresses are used.
     """
 
     def __init__(self) -> None:
@@ -104,9 +114,22 @@ class Resolver:
         for name in new:
             name.wait(rounds * LOOK_UP_S)
 
+    def look_up_any(self, hosts: Iterable[str]) -> None:
+        """Like `look_up`, for servers of which one is enough. The list may have a stale name whose
+        look-up hangs."""
+        names = [self._refresh(host, socket.AF_UNSPEC) for host in set(hosts)]
+        until = time.monotonic() + LOOK_UP_S
+        while pending := [name for name in names if name.result is None]:
+            now = time.monotonic()
+            if any(name.has_addresses for name in names):
+                until = min(until, now + OTHER_SERVERS_S)
+            if now >= until:
+                return
+            pending[0].finished.wait(0.05)  # another one may finish first
+
     def addresses(self, host: str, timeout: float) -> Sequence[str]:
-        """Return the addresses of a host, IPv4 first. Raises `OSError`: a `TimeoutError` if its
-        first look-up has not finished after ``timeout`` s."""
+        """Return the addresses of a host, IPv4 first. Raises `OSError`: a `LookUpTimedOut` if its
+        first look-up has not finished ``timeout`` s after it began."""
         return _addresses(self._refresh(host, socket.AF_UNSPEC), timeout)
 
     def connect(
@@ -163,8 +186,10 @@ class Resolver:
             result = _ask_system(name)
             with self._lock:
                 name.result = result
-                name.is_slow = time.monotonic() - name.began_at > LOOK_UP_AGAIN_S
-                name.expires_at = time.monotonic() + FRESH_S
+                now = time.monotonic()
+                is_slow = now - name.began_at > LOOK_UP_AGAIN_S
+                name.slow_until = now + SLOW_FOR_S if is_slow else now
+                name.expires_at = now + FRESH_S
                 name.finished.set()
 
 
@@ -207,13 +232,13 @@ def _ask_system(name: _Name) -> Sequence[str] | OSError:
 
 
 def _addresses(name: _Name, timeout: float) -> Sequence[str]:
-    if name.result is None:
+    if not name.has_addresses:
         name.wait(timeout)
-    elif not name.is_slow:
+    elif time.monotonic() >= name.slow_until:
         name.wait(min(timeout / 2, LOOK_UP_AGAIN_S))  # leaves time to connect
     result = name.result
     if result is None:
-        raise TimeoutError(f"cannot resolve {name.host}")
+        raise LookUpTimedOut(f"cannot resolve {name.host}")
     if isinstance(result, OSError):
         raise type(result)(*result.args)  # a copy, because several threads may raise it
     return result

@@ -21,7 +21,7 @@ from kafka_rolling_restart.metrics import names
 from kafka_rolling_restart.metrics.adapter import Adapter, cause_of, prepare
 from kafka_rolling_restart.metrics.names import MBean, NodeMBeans
 from kafka_rolling_restart.model.broker import Jvm, Metrics, MetricsReading, Refusal
-from kafka_rolling_restart.network import Resolver
+from kafka_rolling_restart.network import LookUpTimedOut, Resolver
 from kafka_rolling_restart.settings.access import Login, MetricsAccess
 from kafka_rolling_restart.text import shorten
 
@@ -193,7 +193,7 @@ class HttpMetrics:
             yield chunk
 
     def _failure(self, error: BaseException) -> ReadingFailed:
-        if isinstance(error, TimeoutError):
+        if isinstance(error, TimeoutError) and not isinstance(error, LookUpTimedOut):
             return ReadingFailed(f"{self.where} did not respond within {self.access.timeout:g} s")
         text = shorten(getattr(error, "strerror", None) or str(error) or type(error).__name__)
         if isinstance(error, IncompleteRead):

@@ -50,6 +50,7 @@ from kafka_rolling_restart.text import shorten
 LOG = logging.getLogger(__name__)
 CLOSE_TIMEOUT_S = 2.0
 MAX_SILENCE_S = 6.0  # leaves time to reach another server within the session of 10 s
+RESOLVE_S = 1.0  # for all names, in each round of attempts; `connect` has waited longer for them
 SILENT = "no response"
 UNKNOWN_NAME = "cannot resolve the host name"
 UNREACHABLE = (UNKNOWN_NAME, "Connection refused", *map(os.strerror, UNUSABLE))
@@ -138,19 +139,19 @@ class Connection:
 
     def _look_up(self) -> None:
         if self._connect is None:
-            self._resolver.look_up(host for host, _port in self._servers)
+            self._resolver.look_up_any(host for host, _port in self._servers)
 
     def _list_addresses(self, client: Any) -> list[tuple[str, str, int]]:
         """Return the name, the address and the port of each server, in the order in which kazoo
         tries them. kazoo itself would look up one name after another, without a time limit."""
         if self._connect is not None:  # perhaps this machine cannot look up the names of the hosts
             return [(host, host, port) for host, port in client.hosts]
-        self._look_up()
+        self._resolver.begin(host for host, _port in self._servers)
         servers = []
         unresolved = []
         for host, port in self._servers:
             try:
-                servers += [(host, ip, port) for ip in self._resolver.addresses(host, self.timeout)]
+                servers += [(host, ip, port) for ip in self._resolver.addresses(host, RESOLVE_S)]
                 self._log.reasons.pop(host, None)
             except OSError as error:
                 LOG.debug("cannot resolve %s: %s", host, error)
@@ -159,7 +160,7 @@ class Connection:
         # Each address is a server, because one name may stand for the whole ensemble. kazoo and the
         # handler divide the session's timeout by their number.
         client.hosts = [(host, port) for host, _ip, port in servers] + unresolved
-        client.handler.servers = len(client.hosts)
+        client.handler.begin_round(len(client.hosts))
         random.shuffle(servers)
         # A firewall may drop one family, so the one that last worked comes first.
         return sorted(servers, key=lambda server: (":" in server[1]) != client.handler.uses_ipv6)
@@ -447,13 +448,19 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
     ) -> None:
         super().__init__()
         self._connect = connect or self._connect_directly
-        self.servers = servers
-        self.uses_ipv6 = False  # for its last connection
+        self._servers = servers
+        self.uses_ipv6 = False  # for its last session
+        self._had_session = False  # in this round
         self._tls = tls
         self._clock = clock
         self._address: Any = None
         self._socket: socket.socket | None = None
         self._unanswered_since: float | None = None
+
+    def begin_round(self, servers: int) -> None:
+        """Note that kazoo begins to try a new list of servers."""
+        self._servers = servers
+        self._had_session = False
 
     def _connect_directly(self, address: Any, timeout: float) -> socket.socket:
         try:
@@ -465,14 +472,17 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
     def create_connection(
         self, address: Any, hostname: str, timeout: float, **_others: object
     ) -> socket.socket:
+        # After a lost connection, kazoo continues with the rest of its list. The other family may
+        # be silent, and would use up the session. In the next round, it comes last again.
+        if self._had_session and (":" in address[0]) != self.uses_ipv6:
+            raise TimeoutError(errno.ETIMEDOUT, SILENT)
         was_silent = address == self._address and self._unanswered_since is not None
         self._unanswered_since = None
         if was_silent:  # kazoo has shuffled its list, but the other servers must come first
             raise TimeoutError(errno.ETIMEDOUT, SILENT)
-        connection = self._connect(address, timeout / self.servers)
+        connection = self._connect(address, timeout / self._servers)
         if self._tls is not None:
             connection = self._tls.wrap(connection, hostname)
-        self.uses_ipv6 = ":" in address[0]
         self._address = address
         self._socket = connection
         return connection
@@ -484,7 +494,10 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
         new request. Whenever it wakes without data from the server, it sends a request or a ping.
         Any data ends the silence, so a server that is only slow is kept."""
         is_main_loop = len(readers) == 2
-        if not is_main_loop or self.servers == 1:
+        if is_main_loop:
+            self.uses_ipv6 = ":" in self._address[0]
+            self._had_session = True
+        if not is_main_loop or self._servers == 1:
             return super().select(readers, writers, errors, timeout)
         if self._unanswered_since is not None:
             remaining_s = self._unanswered_since + MAX_SILENCE_S - self._clock.now()

@@ -19,11 +19,14 @@ from tests.support.fakes.sockets import Relay, listening
 
 from .command import ExitCode, run_printed_command
 from .daemon import wait_for
+from .firewall import behind_a_firewall
+from .jmxproxy import PORT as JMXPROXY_PORT
 from .lab import LOCK
-from .named import LiteralKraftLab, NamedKraftLab, NamedLab, name_of
+from .named import NAMED_PORT, LiteralKraftLab, NamedKraftLab, NamedLab, name_of
 from .prerequisites import missing
 from .private_network import DOMAIN, private_network
 from .settings import SECURE_PORT
+from .ssh_files import SSH_PORT
 from .zookeeper import CHROOT, PORT
 from .zookeeper import SECURE_PORT as ZOOKEEPER_TLS_PORT
 
@@ -65,13 +68,15 @@ def test_slow_name_server_changes_nothing_with_kraft(boot_named):
     assert_complete_roll(lab, lab.run(cluster, *ROLL, "--broker-ids=2"), [2])
 
 
-def test_slow_name_server_changes_nothing_with_zookeeper_and_jmxproxy(boot_named):
+def test_slow_name_server_changes_nothing_with_zookeeper_and_jmxproxy(boot_named, tmp_path):
     lab = boot_named(NamedLab)
     names = [f"zookeeper{number}.{DOMAIN}" for number in (1, 2, 3)]
     lab.network.publish(dict.fromkeys(names, [lab.ensemble[0].address]))
     slow_down_look_ups(lab)
+    # otherwise, the tool could fall back to the listener that is advertised by address
+    env = behind_a_firewall(lab, tmp_path, [PORT, NAMED_PORT, JMXPROXY_PORT, SSH_PORT])
 
-    result = lab.run(f"--zookeeper={names[0]}{CHROOT}", *ROLL, "--broker-ids=2")
+    result = lab.run(f"--zookeeper={names[0]}{CHROOT}", *ROLL, "--broker-ids=2", env=env)
     assert "[kafka-protocol-unavailable]" not in result.output
     assert name_of(lab.hosts[1]) in result.output
     assert_complete_roll(lab, result, [2])

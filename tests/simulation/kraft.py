@@ -154,7 +154,7 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
         self.round_trip_s = self._load.round_trip_s
         self.throttled: dict[str, tuple[str, ...]] = {}  # the settings of each throttled topic
 
-    def look_up(self, addresses, waits=True):
+    def look_up(self, addresses, method=None):
         """Simulated names must not reach a real name server."""
 
     @contextmanager

@@ -9,7 +9,10 @@ import time
 import pytest
 
 from kafka_rolling_restart import network
-from kafka_rolling_restart.network import Resolver
+from kafka_rolling_restart.clock import Clock
+from kafka_rolling_restart.metrics.jmxproxy import JmxProxy
+from kafka_rolling_restart.network import LookUpTimedOut, Resolver
+from kafka_rolling_restart.settings.access import MetricsAccess
 from tests.lab.host_scripts.process import wait_until
 
 IPV4_ADDRESS = "127.0.0.9"
@@ -219,6 +222,37 @@ def test_name_that_never_resolves_is_waited_for_only_once(name_server, monkeypat
     resolver.look_up(["kafka1"])
     with pytest.raises(TimeoutError, match="cannot resolve kafka1"):  # before the answer comes
         resolver.connect(HOST, timeout=600)
+
+
+def test_slow_failure_is_not_used_in_place_of_the_next_answer(name_server, always_stale):
+    name_server.delay_s = 0.1
+    name_server.is_down = True
+    resolver = Resolver()
+    resolver.look_up(["kafka1"])
+
+    name_server.is_down = False
+
+    assert resolver.connect(HOST, timeout=10.0) == CONNECTED
+
+
+def test_one_server_whose_look_up_hangs_does_not_hold_up_the_others(name_server, monkeypatch):
+    monkeypatch.setattr(network, "OTHER_SERVERS_S", 0.05)
+    monkeypatch.setattr(network, "LOOK_UP_S", 600)
+    name_server.hanging.add("stale")
+    resolver = Resolver()
+
+    resolver.look_up_any(["stale", "kafka1"])
+
+    assert resolver.addresses("kafka1", timeout=0) == [IPV4_ADDRESS, IPV6_ADDRESS]
+    with pytest.raises(LookUpTimedOut):  # it has not been answered yet
+        resolver.addresses("stale", timeout=0)
+
+
+def test_reading_of_metrics_names_a_look_up_that_hangs(name_server):
+    name_server.hanging.add("kafka1")
+    access = MetricsAccess(port=9090, prefix="jmxproxy/n", timeout=0.05)
+
+    assert "cannot resolve kafka1" in JmxProxy("kafka1", access, Clock()).read().reason
 
 
 @pytest.mark.parametrize("host", ["5", "0x7f000001", "127.1"])

@@ -153,11 +153,15 @@ class KafkaClient:
         """Close the idle connections. Later requests still work, each on a new connection."""
         self._pool.close()
 
-    def look_up(self, addresses: Iterable[Address], waits: bool = True) -> None:
-        """Look up the hosts of these addresses ahead of their requests, see `Resolver.look_up`."""
+    def look_up(
+        self,
+        addresses: Iterable[Address],
+        method: Callable[[Resolver, Iterable[str]], None] = Resolver.look_up,
+    ) -> None:
+        """Look up the hosts of these addresses ahead of their requests, with a ``method`` of the
+        resolver, which decides how long to wait."""
         if self._is_direct:
-            look_up = self._resolver.look_up if waits else self._resolver.begin
-            look_up(host for host, _port in addresses)
+            method(self._resolver, [host for host, _port in addresses])
 
     @contextmanager
     def open(self, address: Address, timeout: float) -> Iterator[Session]:

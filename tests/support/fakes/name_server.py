@@ -6,6 +6,8 @@ from collections import Counter
 
 import pytest
 
+from kafka_rolling_restart.network import Resolver
+from tests.lab.host_scripts.process import wait_until
 from tests.support.strict import StrictAttributes
 
 
@@ -20,6 +22,7 @@ class FakeNameServer(StrictAttributes):
         self.responding.set()
         self.hanging = set()  # names whose look-ups hang until the end of the test
         self.asked = Counter()
+        self.resolvers = []  # those that the test has made
         self._test_ended = threading.Event()
         self._getaddrinfo = socket.getaddrinfo
 
@@ -41,11 +44,21 @@ class FakeNameServer(StrictAttributes):
     def end(self):
         self.responding.set()
         self._test_ended.set()
+        # a look-up that has only been queued must not reach the real resolver later
+        for resolver in self.resolvers:
+            wait_until(lambda resolver=resolver: not resolver._workers, timeout=5)
 
 
 @pytest.fixture
 def name_server(monkeypatch):
     server = FakeNameServer()
     monkeypatch.setattr(socket, "getaddrinfo", server.getaddrinfo)
+    initialize = Resolver.__init__
+
+    def initialize_and_record(resolver):
+        initialize(resolver)
+        server.resolvers.append(resolver)
+
+    monkeypatch.setattr(Resolver, "__init__", initialize_and_record)
     yield server
     server.end()

@@ -832,10 +832,10 @@ def test_dns_lookup_respects_the_deadline(name_server) -> None:
 
 def test_first_look_up_is_not_part_of_a_ping(node: FakeKafka, name_server) -> None:
     name_server.records["kafka1"] = [node.address[0]]
-    name_server.delay_s = 0.6
+    name_server.delay_s = 1.1
     brokers = Brokers(make_client(), Clock(), TIMEOUT_S)
 
-    assert brokers.ping({1: ("kafka1", node.address[1])}, timeout=0.5)[1].serves
+    assert brokers.ping({1: ("kafka1", node.address[1])}, timeout=1.0)[1].serves
 
 
 def test_names_are_not_looked_up_locally_over_ssh(node: FakeKafka, name_server) -> None:

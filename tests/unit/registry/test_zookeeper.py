@@ -27,6 +27,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.membership import ListenerStatus
 from kafka_rolling_restart.network import NOT_YET
 from kafka_rolling_restart.parallel import THREADS, in_parallel
+from kafka_rolling_restart.registry import ensemble
 from kafka_rolling_restart.registry.base import describe_holder
 from kafka_rolling_restart.registry.ensemble import LOCK, Connection, Lock
 from kafka_rolling_restart.registry.kafka.brokers import Brokers
@@ -579,14 +580,14 @@ def test_connection_succeeds_if_one_of_two_servers_is_silent() -> None:
 
 
 def test_names_are_looked_up_before_the_timeout_begins_and_one_may_hang(name_server, monkeypatch):
-    monkeypatch.setattr(network, "LOOK_UP_S", 0.7)
+    monkeypatch.setattr(network, "OTHER_SERVERS_S", 0.05)
     name_server.records["zk2"] = ["127.0.0.1"]
-    name_server.delay_s = 0.6
+    name_server.delay_s = 1.6
     name_server.hanging.add("zk1")
     with socket.create_server(("127.0.0.1", 0)) as listener:
         server = FakeZooKeeperServer(listener)
         hosts = f"zk1,zk2:{listener.getsockname()[1]}"
-        with closing(Connection(hosts, 0.6, ZooKeeperAccess(), THREADS)) as connection:
+        with closing(Connection(hosts, 1.5, ZooKeeperAccess(), THREADS)) as connection:
             connection.connect()
         listener.shutdown(socket.SHUT_RDWR)
     assert server.connection_count == 1
@@ -594,6 +595,7 @@ def test_names_are_looked_up_before_the_timeout_begins_and_one_may_hang(name_ser
 
 def test_look_up_that_hangs_is_named_as_the_cause(name_server, monkeypatch):
     monkeypatch.setattr(network, "LOOK_UP_S", 0.05)
+    monkeypatch.setattr(ensemble, "RESOLVE_S", 0.05)
     name_server.hanging.add("zk1")
     connection = Connection("zk1", 0.05, ZooKeeperAccess(), THREADS)
 
@@ -620,6 +622,21 @@ def test_address_family_that_last_worked_comes_first(name_server):
     assert first_three() == {"127.0.0.1", "127.0.0.2", "127.0.0.3"}
     client.handler.uses_ipv6 = True
     assert first_three() == {"2001:db8::1", "2001:db8::2", "2001:db8::3"}
+
+
+def test_other_family_waits_for_the_next_round_after_a_lost_connection():
+    with connected_through_relays(1) as (connection, _relays):
+        handler = connection.client.handler
+        attempts = []
+        handler._connect = lambda address, _timeout: attempts.append(address)
+
+        with pytest.raises(TimeoutError):
+            handler.create_connection(("::1", 1), "zk", 10.0)
+        assert attempts == []
+
+        handler.begin_round(2)
+        handler.create_connection(("::1", 1), "zk", 10.0)
+        assert attempts == [("::1", 1)]
 
 
 @contextmanager
