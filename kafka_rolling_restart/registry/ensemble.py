@@ -99,6 +99,7 @@ class Connection:
         self._resolver = resolver or Resolver()
         self._advice = ADVICE if connect else ADVICE + BY_SSH
         self._log = _KazooLog()
+        self._was_started = False
         self._opened = False
         self._session: tuple[int, bytes] | None = None
         self._reconnecting = clock.lock()
@@ -166,10 +167,14 @@ class Connection:
         return sorted(servers, key=lambda server: (":" in server[1]) != client.handler.uses_ipv6)
 
     def connect(self) -> None:
-        """Connect for the first time; kazoo reconnects by itself afterwards. Raises
+        """Connect with a new client, which reconnects by itself afterwards. Raises
         `RegistryUnavailable`, at once if no server can be reached, else after ``timeout`` s, and
         `RegistryDenied` if the login is refused."""
         self._look_up()
+        if self._was_started:  # a second start of one client may wait forever for the first
+            self.clock.in_background(partial(_end, self.client))
+            self.client = self._make_client()
+        self._was_started = True
         reasons = self._log.reasons = {}
         self._log.is_refused = False
         until = self.clock.now() + self.timeout
@@ -233,8 +238,6 @@ class Connection:
             raise self.no_answer(CallTimedOut("timed out while reconnecting"))
         try:
             if self._opened and self.client.client_state in ENDED:
-                self.clock.in_background(partial(_end, self.client))
-                self.client = self._make_client()
                 self.connect()
         finally:
             self._reconnecting.release()

@@ -473,6 +473,22 @@ def test_server_names_are_resolved_remotely_over_ssh(name_server) -> None:
     assert not name_server.asked
 
 
+def test_connection_succeeds_once_a_server_that_was_down_at_first_is_up():
+    """--wait-healthy tries again after a failure."""
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", 0))
+        hosts = f"127.0.0.1:{listener.getsockname()[1]}"
+        with closing(Connection(hosts, 5.0, ZooKeeperAccess(), THREADS)) as connection:
+            with pytest.raises(RegistryUnavailable, match=REFUSED):
+                connection.connect()
+            listener.listen()
+            FakeZooKeeperServer(listener)
+
+            THREADS.call_in_thread(connection.connect, limit=10)
+            assert connection.client.connected
+        listener.shutdown(socket.SHUT_RDWR)
+
+
 def test_closed_connection_suggests_bootstrap_server() -> None:
     """The server closes every connection at once. The address may be a Kafka listener instead of
     ZooKeeper, so the advice mentions the option for Kafka."""
