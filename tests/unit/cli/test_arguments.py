@@ -477,6 +477,7 @@ def test_help_imports_neither_third_party_libraries_nor_the_restart_code(
 
     modules = process.stderr.split()
     packages = {module.split(".")[0] for module in modules}
+    packages.discard("_missing_stdlib_info")  # a part of Python 3.15 that it does not list
     assert packages - sys.stdlib_module_names == {"kafka_rolling_restart"}
 
     own_modules = [module for module in modules if module.startswith("kafka_rolling_restart.")]

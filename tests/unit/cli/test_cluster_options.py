@@ -253,7 +253,7 @@ t: 3 | there is no such option
 check-interval: soon | 'soon' is not a duration
 check-interval: | expected a single value: set one, or omit the option
 check-interval: [1, 2] | expected a single value
-metrics: no | invalid choice: 'no' (choose from
+metrics: no | invalid choice: 'no'
 stop-command: '' | is empty
 notify: echo f\ufffdr uns | invalid UTF-8: save the file as
 allow-cached-metrics: false | must be true or omitted
