@@ -128,7 +128,8 @@ def had_no_time_for_a_stop(run: "SimulatedRun") -> bool:
     never healthy for long enough to check it and send the stop.
 
     That takes a streak of health checks and the gate, which lasts about as long as two more checks.
-    Only slow responses make it longer than the time between two ISR blips.
+    Only slow responses make it longer than the time between two ISR blips. On a cluster that
+    was healthy all the time, nothing excuses it.
     """
     world = run.world
     schedule = run.schedule
@@ -138,9 +139,9 @@ def had_no_time_for_a_stop(run: "SimulatedRun") -> bool:
         return False
     check_s = max((ended - began for began, ended in world.checks if ended >= since), default=0.0)
     streak_s = (schedule.check_count - 1) * max(schedule.check_interval_s, check_s) + check_s
-    seconds = (world.unhealthy_s(at, at + 1) for at in range(int(since), int(run.result.at)))
+    seconds = [world.unhealthy_s(at, at + 1) for at in range(int(since), int(run.result.at))]
     healthy_s = [len(list(group)) for is_unhealthy, group in groupby(seconds) if not is_unhealthy]
-    return max(healthy_s, default=0) < streak_s + 2 * check_s
+    return any(seconds) and max(healthy_s, default=0) < streak_s + 2 * check_s
 
 
 def restarted_node_crashed(run: "SimulatedRun") -> bool:

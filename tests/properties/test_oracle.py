@@ -245,8 +245,17 @@ def test_run_may_give_up_if_its_checks_take_longer_than_the_time_between_blips()
 
 @pytest.mark.parametrize(
     "schedule",
-    [with_flapping_partition(response_time_s=0.01), with_flapping_partition(blip_every_s=180.0)],
-    ids=["fast responses", "rare blips"],
+    [
+        with_flapping_partition(response_time_s=0.01),
+        with_flapping_partition(blip_every_s=180.0),
+        replace(
+            with_flapping_partition(),
+            check_count=6,
+            unhealthy_time_limit_s=60.0,
+            background_load=BackgroundLoad(),
+        ),
+    ],
+    ids=["fast responses", "rare blips", "idle and always healthy"],
 )
 def test_tool_that_holds_back_a_safe_stop_is_caught(schedule, monkeypatch):
     assert SimulatedRun(schedule).result.exit_code == 0
