@@ -8,7 +8,7 @@ from collections.abc import Collection
 
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.rules.out_of_sync import missing
+from kafka_rolling_restart.rules.out_of_sync import is_named, missing
 from kafka_rolling_restart.rules.replication import find_isolated, find_still_alone
 
 MAX_TOPICS = 100  # in one request
@@ -20,16 +20,21 @@ class LoneLeaders:
         # by leader: the partitions on which it has been alone since it was seen without followers
         self._partitions: dict[int, list[Partition]] = {}
 
-    def note(self, state: ClusterState) -> frozenset[int]:
+    def note(self, state: ClusterState, accepted: Collection[str]) -> frozenset[int]:
         """Return the brokers that have no in-sync follower now, or have had none and not regained
-        one. A broker that has lost only a single follower is not remembered."""
+        one. A broker that has lost only a single follower is not remembered, and neither are the
+        ``accepted`` topics and partitions (--accept-out-of-sync), which may never regain one."""
+
+        def find_alone(leader: int) -> list[Partition]:
+            return [item for item in find_isolated(state, [leader]) if not is_named(item, accepted)]
+
         partitions = {}
         for leader, earlier in self._partitions.items():
             alone = find_still_alone(state, earlier)
             if alone and not self._has_follower(leader, set(earlier).difference(alone)):
-                partitions[leader] = list(dict.fromkeys([*alone, *find_isolated(state, [leader])]))
+                partitions[leader] = list(dict.fromkeys([*alone, *find_alone(leader)]))
         for leader in state.without_followers - partitions.keys():
-            alone = find_isolated(state, [leader])
+            alone = find_alone(leader)
             if len(missing(*alone)) >= 2:
                 partitions[leader] = alone
         self._partitions = partitions

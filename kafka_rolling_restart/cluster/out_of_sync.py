@@ -60,7 +60,7 @@ class OutOfSync:
         """
         if not state.shows_partitions:
             return state
-        state = replace(state, without_followers=self._lone_leaders.note(state))
+        state = replace(state, without_followers=self._lone_leaders.note(state, rule.accepted))
         if self._accepted is None:
             self._accepted = out_of_sync.accepted_now(state, rule.accepted)
         self._fenced = state.fenced
