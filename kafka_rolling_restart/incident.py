@@ -26,25 +26,39 @@ class Kind(IntEnum):
 
 
 class Place(IntEnum):
-    """Where a step goes in the combined steps of several incidents. Every fix comes before any
-    start, because a broker that starts without the fix has the same fault again."""
+    """Where a step goes among the steps of several incidents, see ``procedure.py``."""
 
-    FIRST = auto()
+    FIRST = auto()  # it cannot wait, as the stop of a broker that is losing data
     BEFORE_FIX = auto()
+    STOP = auto()  # of a running broker, which stays stopped until the fixes are done
     FIX = auto()
-    START = auto()  # replaces the advice on a broker that is down, see `into_one_procedure`
-    IN_ORDER = auto()
+    START = auto()
+    AFTER_START = auto()
+    WAIT = auto()  # for replicas, before a `RESTART`
+    RESTART = auto()  # the stop or the start of a broker that runs until then
     LAST = auto()
 
 
 @dataclass(frozen=True)
 class Instruction:
-    """One step for a person. The text has no final full stop, and the command follows it."""
+    """One step for a person. The text has no final full stop, and the command follows it.
+
+    The other fields are not compared, so that a step which two incidents share occurs once.
+    """
 
     text: str
     command: str = ""
-    # not compared, so that a step which two incidents have in different places occurs once
-    place: Place = field(default=Place.IN_ORDER, compare=False)
+    place: Place = field(default=Place.AFTER_START, compare=False)
+    # the brokers that it stops or starts, or whose stop it prepares
+    broker_ids: tuple[int, ...] = field(default=(), compare=False)
+    # Its text among the steps of other incidents, which no condition of this one may cover. None
+    # keeps the text, and "" leaves the step out.
+    combined_text: str | None = field(default=None, compare=False)
+    is_command_below: bool = field(default=False, compare=False)  # the text says "command below"
+
+    def on_condition(self, condition: str) -> "Instruction":
+        """Return this step with a condition that it states only among those of other incidents."""
+        return replace(self, combined_text=f"{condition}: {self.text[0].lower()}{self.text[1:]}")
 
 
 @dataclass(frozen=True)
@@ -53,7 +67,7 @@ class Incident:
     code: str  # from the list of codes
     summary: str  # one sentence, without a final full stop
     broker_ids: tuple[int, ...]
-    steps: tuple[Instruction, ...]
+    steps: tuple[Instruction, ...]  # in the order in which to follow them if there is no other
 
 
 # Only the incidents of a run that is still waiting have this step.
@@ -76,28 +90,6 @@ def find_new(incidents: Iterable[Incident], known: Iterable[Incident] = ()) -> t
 
 def _subjects(incident: Incident) -> set[tuple[Kind, int | None]]:
     return {(incident.kind, broker_id) for broker_id in incident.broker_ids or [None]}
-
-
-def steps_of(incidents: Iterable[Incident]) -> tuple[Instruction, ...]:
-    """Return the steps of all incidents as one procedure, in which each step occurs once."""
-    return in_their_places(step for incident in incidents for step in incident.steps)
-
-
-def in_their_places(steps: Iterable[Instruction]) -> tuple[Instruction, ...]:
-    return tuple(sorted(dict.fromkeys(steps), key=lambda step: step.place))
-
-
-def into_one_procedure(down: Incident, others: Iterable[Incident]) -> Incident:
-    """Return the incident of brokers that may be down, with the fixes of the ``others`` before its
-    start commands. If another incident is about the same broker, all of its steps are included."""
-    borrowed: list[Instruction] = []
-    for other in others:
-        if any(step.place is Place.FIX for step in other.steps):
-            is_same_broker = not set(other.broker_ids).isdisjoint(down.broker_ids)
-            borrowed += [step for step in other.steps if is_same_broker or step.place <= Place.FIX]
-    starts = {step.command for step in borrowed if step.place is Place.START and step.command}
-    own = [step for step in down.steps if step.command not in starts]
-    return replace(down, steps=in_their_places([*own, *borrowed]))
 
 
 def with_summaries(incidents: Sequence[Incident], evidence: str = "") -> str:

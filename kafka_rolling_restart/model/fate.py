@@ -8,11 +8,11 @@ from kafka_rolling_restart.incident import (
     Incident,
     Instruction,
     as_sentences,
-    steps_of,
     with_steps,
     with_summaries,
 )
 from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.procedure import steps_of
 
 
 class Fate(Enum):
@@ -88,9 +88,8 @@ class Outcome:
 
     @property
     def steps(self) -> tuple[Instruction, ...]:
-        by_kind = sorted([*self.incidents, *self.suspicions], key=lambda incident: incident.kind)
         last = [Instruction(self.resume_step)] if self.resume_step else []
-        return (*steps_of(by_kind), *last)
+        return (*steps_of([*self.incidents, *self.suspicions]), *last)
 
     @property
     def text(self) -> str:

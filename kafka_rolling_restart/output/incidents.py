@@ -6,6 +6,7 @@ from typing import Any
 
 from kafka_rolling_restart.incident import Incident, Instruction, Kind
 from kafka_rolling_restart.model.fate import Outcome
+from kafka_rolling_restart.procedure import steps_of
 from kafka_rolling_restart.text import masked, masked_message, one_line
 
 COMMENT = "# "
@@ -39,10 +40,10 @@ def as_comments(steps: Sequence[Instruction]) -> list[str]:
 def steps_above_commands(outcome: Outcome) -> tuple[Instruction, ...]:
     """Return the steps of an outcome. A step that refers to a command below them, as the steps for
     a broker that is down do, does not repeat that command."""
-    below = {step for item in outcome.incidents if item.kind is Kind.DOWN for step in item.steps}
-    below -= {step for item in outcome.incidents if item.kind != Kind.DOWN for step in item.steps}
     return tuple(
-        replace(step, command="") if step in below and step.command in outcome.commands else step
+        replace(step, command="")
+        if step.is_command_below and step.command in outcome.commands
+        else step
         for step in outcome.steps
     )
 
@@ -54,7 +55,10 @@ def steps_after_data_loss(outcome: Outcome) -> list[str]:
     return [masked(f"{text} {command}".rstrip()) for text, command in numbered(outcome.steps)]
 
 
-def as_json(incidents: Sequence[Incident]) -> list[dict[str, Any]]:
+def as_json(incidents: Sequence[Incident], outcome: Outcome | None = None) -> list[dict[str, Any]]:
+    """Give each incident the whole procedure, because a pager may show only one. At the end of a
+    run, that includes the steps for the suspicions of its ``outcome``."""
+    steps = steps_of([*incidents, *(outcome.suspicions if outcome else ())])
     return [
         {
             "code": incident.code,
@@ -62,7 +66,7 @@ def as_json(incidents: Sequence[Incident]) -> list[dict[str, Any]]:
             "brokers": list(incident.broker_ids),
             "steps": [
                 {"text": one_line(step.text), "command": step.command or None}
-                for step in map(masked_step, incident.steps)
+                for step in map(masked_step, steps)
             ],
         }
         for incident in incidents

@@ -18,6 +18,8 @@ STATUS = "last_status"
 END = "last_end_timestamp_seconds"
 INCIDENTS = "incidents"
 SUCCESS = "last_success_timestamp_seconds"
+# Never change a text: node_exporter drops the series of a file whose text differs from that in
+# another file, and the file of another cluster may have been written by an older version.
 HELP = {
     "running": "1 while a run is active, 0 once it has ended.",
     "start_timestamp_seconds": "When the latest run began.",

@@ -31,6 +31,7 @@ from kafka_rolling_restart.text import describe, masked, masked_message, shorten
 
 MIN_PAUSE_S = 60.0  # between notifications of problems, which are collected in the meantime
 RESEND_AFTER_S = 30.0  # for the open incidents, after a call that has failed
+MAX_RESEND_AFTER_S = 600.0  # that pause doubles each time, because some receivers may be working
 NOTIFY_TIMEOUT_S = 10.0  # for one call of the command
 LONG_STEP_S = 300.0  # a step that takes this long is reported
 MAX_LISTED = 20  # warnings, or commands, in one notification
@@ -66,6 +67,7 @@ class Notifier(Follower):
         self._incidents: tuple[Incident, ...] = ()  # those that are open
         self._sent_incidents: tuple[Incident, ...] = ()  # those of the last notification
         self._resend_at = float("inf")  # if that one has failed
+        self._resend_after_s = RESEND_AFTER_S
         self._writer = Writer(self)
 
     # the methods below run on the writer's thread
@@ -98,8 +100,11 @@ class Notifier(Follower):
         if self._has_ended:
             return
         now = self._now()
-        if now >= self._resend_at:
+        if find_new(self._incidents, known=self._sent_incidents):
+            self._resend_after_s = RESEND_AFTER_S
+        elif self._incidents and now >= self._resend_at:
             self._sent_incidents = ()
+            self._resend_after_s = min(2 * self._resend_after_s, MAX_RESEND_AFTER_S)
         if new := find_new(self._incidents, known=self._sent_incidents):
             self._notify("trouble", with_summaries(new))
         if not self._has_begun:
@@ -152,15 +157,16 @@ class Notifier(Follower):
             ],
             "commands": [masked(line) for line in outcome.commands[:MAX_LISTED]] if outcome else [],
             "steps": steps_after_data_loss(outcome) if outcome else [],
-            "incidents": as_json(self._incidents),
+            "incidents": as_json(self._incidents, outcome),
         }
         self._sent_incidents = self._incidents
         self._warnings = []
-        self._resend_at = self._now() + RESEND_AFTER_S  # before the call, which may raise
+        self._resend_at = self._now() + self._resend_after_s  # before the call, which may raise
         if problem := self._call(json.dumps(notification).encode() + b"\n"):
             self._warn_once(problem)
         else:
             self._resend_at = float("inf")
+            self._resend_after_s = RESEND_AFTER_S
 
     def on_error(self, error: Exception) -> None:
         self._warn_once(f"a notification was not sent ({describe(error)})")

@@ -13,7 +13,7 @@ from markupsafe import Markup, escape
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import ExitStatus, Warn
-from kafka_rolling_restart.incident import steps_of, with_summaries
+from kafka_rolling_restart.incident import with_summaries
 from kafka_rolling_restart.model.broker import counted
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step, duration
@@ -22,6 +22,7 @@ from kafka_rolling_restart.output.incidents import steps_above_commands
 from kafka_rolling_restart.output.items import Entry, Level, Sheet
 from kafka_rolling_restart.output.live_file import LiveFile, Run
 from kafka_rolling_restart.output.tables import describe_roll, describe_step, result_table
+from kafka_rolling_restart.procedure import steps_of
 from kafka_rolling_restart.text import masked, masked_message, printable, shorten
 
 MAX_EVENTS = 400

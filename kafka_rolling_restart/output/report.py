@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.incident import Incident, steps_of, with_summaries
+from kafka_rolling_restart.incident import Incident, find_new, with_summaries
 from kafka_rolling_restart.model.broker import Broker, counted, ranges
 from kafka_rolling_restart.model.fate import Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Progress, State
@@ -33,6 +33,7 @@ from kafka_rolling_restart.output.writer import (
     write,
 )
 from kafka_rolling_restart.parallel import CallTimedOut, call_in_thread
+from kafka_rolling_restart.procedure import steps_of
 from kafka_rolling_restart.signals import KEY
 from kafka_rolling_restart.text import describe_all, masked_message
 
@@ -113,9 +114,10 @@ class Report:
         is_urgent: bool = False,
         brief: Brief | None = None,
         incidents: Sequence[Incident] = (),
+        other_incidents: Sequence[Incident] = (),
     ) -> None:
         """Show a problem on stderr; the run continues. A warning about ``incidents`` is urgent,
-        begins with their summaries, and ends with their steps."""
+        begins with their summaries, and ends with their steps and those of the other open ones."""
         entry = self._entry(
             Level.WARNING,
             with_summaries(incidents, text),
@@ -124,7 +126,7 @@ class Report:
             code=code,
             brief=brief,
             is_urgent=is_urgent or bool(incidents),
-            steps=steps_of(incidents),
+            steps=steps_of(find_new([*incidents, *other_incidents])) if incidents else (),
             incidents=tuple(incidents),
         )
         self._put(entry)

@@ -129,7 +129,7 @@ def document(run: Run, progress: Progress, outcome: Outcome | None) -> dict[str,
         "began": _timestamp(run.began),
         "updated": now,
         **_ending(outcome, now),
-        "incidents": as_json(progress.open_incidents(outcome)),
+        "incidents": as_json(progress.open_incidents(outcome), outcome),
         "resume": progress.resume or None,
         "step": {
             "name": "ended" if outcome else progress.step.value,

@@ -842,15 +842,14 @@ def test_trickle_of_writes_does_not_end_a_recorded_lockout():
     assert world.stopped_ids == []
 
 
-def test_empty_plan_neither_waits_for_a_lockout_nor_clears_it():
-    """An earlier run recorded that broker 2 rejects clients, and it still does.
+@pytest.mark.parametrize("is_fixed", [True, False])
+def test_empty_plan_clears_a_lockout_only_if_its_traffic_has_resumed(is_fixed):
+    """An earlier run recorded that broker 2 rejects clients."""
+    world = world_with_lockout_of_broker_2(is_fixed=is_fixed, plan=())
 
-    A run with nothing to restart succeeds, and leaves the record for the next run.
-    """
-    world = world_with_lockout_of_broker_2(is_fixed=False, plan=())
-
-    assert world.run().exit_code == 0
-    assert world.roll.marker.lockouts
+    assert world.run().exit_code == (0 if is_fixed else ExitStatus.REFUSED)
+    assert bool(world.roll.marker.lockouts) == bool(world.outcome.incidents) != is_fixed
+    assert ("run the same command again" in world.ending.text) != is_fixed
 
 
 def test_stalled_broker_that_leads_nothing_is_not_blamed_again():

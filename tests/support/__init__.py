@@ -6,6 +6,7 @@
 - ``readers``: Parsers for the tool's last lines, its reports and its manual.
 - ``local``: Real shells, terminals, processes and task files on this machine.
 - ``clusters``: Options, reports and assertions for the rolls in `tests/lab` and `tests/systemd`.
+- ``person``: Follows printed steps, and checks the rules of their order.
 - ``strict``: Makes simulated objects and fakes reject attributes that they do not declare.
 - ``effort``: How many seeds and variants a test tries, by default and with ``KRR_FULL=1``.
 - ``real_home``: Fails a unit test that opens the SSH files of the user who runs it.

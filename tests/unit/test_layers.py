@@ -50,6 +50,7 @@ LAYERS: list[set[str]] = [
         "network",
         "errors",
         "incident",
+        "procedure",
         "clock",
         "explain",
         "local_system",

@@ -21,7 +21,6 @@ from kafka_rolling_restart.incident import (
     Incident,
     Kind,
     Place,
-    into_one_procedure,
     with_summaries,
 )
 from kafka_rolling_restart.model.broker import Broker, names
@@ -38,7 +37,6 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.trouble import left_down, replication
 from kafka_rolling_restart.roll.trouble.stall_messages import (
     STALLED,
-    after_other_starts,
     with_fix_for_lockouts,
 )
 from kafka_rolling_restart.roll.verify import open_checks
@@ -69,13 +67,11 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     if not final.may_be_down and not isinstance(ended_by, (BrokerDown, Interrupted)):
         with roll.surviving_bugs():
             _dismiss_remaining_guards(roll, final)
-    down = {node.id for node in final.may_be_down}
-    incidents = [after_other_starts(item, down) for item in _lasting_incidents(roll, ended_by)]
-    suspicions = [
-        after_other_starts(item, down) for item in _find_suspicions(roll, ended_by, final)
-    ]
+    incidents = _lasting_incidents(roll, ended_by)
+    suspicions = _find_suspicions(roll, ended_by, final)
     outcome = conclude(ended_by, final, roll.hosts, roll.command_for, incidents, suspicions)
-    outcome = _with_fixes_before_starts(roll, final, outcome)
+    outcome = replace(outcome, incidents=with_fix_for_lockouts(outcome.incidents, roll.marker))
+    outcome = _with_resume_step(roll, final, outcome)
     with roll.surviving_bugs():
         _summarize(roll, final, outcome)
     return outcome
@@ -109,21 +105,15 @@ def _lasting_incidents(roll: Roll, ended_by: EndedBy) -> list[Incident]:
     ]
 
 
-def _with_fixes_before_starts(roll: Roll, final: FinalState, outcome: Outcome) -> Outcome:
-    """Return the outcome with one procedure: the fixes, the starts of the brokers that may be down,
-    and then the rest of the roll."""
-    others = [incident for incident in outcome.incidents if incident.kind is not Kind.DOWN]
-    has_lockout = any(other.kind is Kind.LOCKOUT for other in others)  # which has its own fix
-    incidents = list(outcome.incidents)
-    for index, incident in enumerate(incidents):
-        if incident.kind is Kind.DOWN:
-            down = incident if has_lockout else with_fix_for_lockouts(incident, roll.marker)
-            incidents[index] = into_one_procedure(down, others)
-    has_fix = any(step.place is Place.FIX for other in others for step in other.steps)
-    if has_fix and _has_resume_above(roll, final, outcome):
-        step = "When all brokers are up, resume the roll with the command for the remaining brokers"
-        outcome = replace(outcome, resume_step=step)
-    return replace(outcome, incidents=tuple(incidents))
+def _with_resume_step(roll: Roll, final: FinalState, outcome: Outcome) -> Outcome:
+    """Add a last step for a resume command above the last message, if the steps fix a cause. The
+    messages about a broker that is only down, or has lost data, already say how to continue."""
+    causes = [item for item in outcome.incidents if item.kind not in (Kind.DOWN, Kind.DATA_LOSS)]
+    has_fix = any(step.place is Place.FIX for cause in causes for step in cause.steps)
+    if not has_fix or not _has_resume_above(roll, final, outcome):
+        return outcome
+    step = "When all brokers are up, resume the roll with the command for the remaining brokers"
+    return replace(outcome, resume_step=step)
 
 
 def _find_suspicions(roll: Roll, ended_by: EndedBy, final: FinalState) -> list[Incident]:

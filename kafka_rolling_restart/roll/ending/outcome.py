@@ -3,8 +3,9 @@
 These are pure functions of what ended the run and of the fates of its brokers.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 from kafka_rolling_restart.errors import (
     BrokerDown,
@@ -14,12 +15,13 @@ from kafka_rolling_restart.errors import (
     RollingRestartError,
 )
 from kafka_rolling_restart.hosts.host import Host
-from kafka_rolling_restart.incident import Incident, Instruction, Kind, find_new
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place, find_new
 from kafka_rolling_restart.model.broker import Broker, count_by_kind, names
 from kafka_rolling_restart.model.fate import IS_STARTING, NOT_BACK, Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Record, Step
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
 from kafka_rolling_restart.restart.messages import start_option
+from kafka_rolling_restart.roll.trouble.stall_messages import STALLED
 
 EndedBy = RollingRestartError | Interrupted | None  # None: the run has completed
 
@@ -108,6 +110,11 @@ CHECK_STATUS = (
     "Its command below shows the status. Fix any cause that the run has reported, and start the "
     "broker only if it has no process"
 )
+# A run with an empty plan prints no resume command.
+RUN_AGAIN = (
+    "After these steps, run the same command again as the resume command. It checks that traffic, "
+    "and clears the record of the lockout"
+)
 # The order of the commands; within each group, it is that of the plan.
 URGENCY = (
     NOT_BACK - IS_STARTING,
@@ -154,7 +161,7 @@ def conclude(
     if is_about_broker or fates != [Fate.UNKNOWN]:
         fates = [fate for fate in fates if fate is not Fate.UNKNOWN]
     if is_about_broker or fates:
-        outcome = _outcome_if_down(ended_by, final, fates, hosts)
+        outcome = _outcome_if_down(ended_by, final, fates, hosts, _needing_a_fix(incidents))
     else:
         outcome = _outcome_if_all_up(ended_by, final, resume, bool(incidents or suspicions))
     all_incidents = find_new([*outcome.incidents, *incidents])
@@ -162,13 +169,21 @@ def conclude(
     return replace(outcome, incidents=all_incidents, suspicions=unconfirmed)
 
 
+def _needing_a_fix(incidents: Sequence[Incident]) -> set[int]:
+    """Return the brokers whose outage would begin again with a start before the fix."""
+    outages = [item for item in incidents if item.kind in (Kind.LOCKOUT, Kind.ISOLATED)]
+    return {broker_id for outage in outages for broker_id in outage.broker_ids}
+
+
 def _outcome_if_down(
     ended_by: RollingRestartError | Interrupted,
     final: FinalState,
     fates: Sequence[Fate],
     hosts: Mapping[int, Host],
+    needing_a_fix: Collection[int],
 ) -> Outcome:
     """Return the outcome of a run that may leave a broker down, or that a bug has aborted."""
+    down = partial(_down, final, hosts, needing_a_fix)
     status = int(ExitStatus.BROKER_DOWN)
     message = str(ended_by)
     incidents: list[Incident] = []
@@ -181,23 +196,24 @@ def _outcome_if_down(
         code = ADVICE[fates[0]].code
     if isinstance(ended_by, BrokerDown) and not ended_by.incidents:
         message = ended_by.finding or message
-        incidents.append(_down(code, advised, final, hosts, ended_by.summary, ended_by.advice))
+        incidents.append(down(code, advised, ended_by.summary, ended_by.advice))
     elif advised:
-        incidents.append(_down(code, advised, final, hosts))
+        incidents.append(down(code, advised))
     for fate in fates:
         if brokers := [broker for broker in final.having(fate) if broker not in advised]:
             advice = ADVICE[fate]
             summary = advice.summary.format(names(brokers))
-            incidents.append(_down(advice.code, brokers, final, hosts, summary, advice.step))
-    commands = _commands(final, fates, hosts)
+            incidents.append(down(advice.code, brokers, summary, advice.step))
+    commands = _commands(final, fates, hosts, needing_a_fix)
     return Outcome(status, message, code, commands, tuple(final.may_be_down), tuple(incidents))
 
 
 def _down(
-    code: str,
-    brokers: Sequence[Broker],
     final: FinalState,
     hosts: Mapping[int, Host],
+    needing_a_fix: Collection[int],
+    code: str,
+    brokers: Sequence[Broker],
     summary: str = "",
     advice: str = "",
 ) -> Incident:
@@ -205,14 +221,21 @@ def _down(
     it is about a node that this run cannot start."""
     steps = []
     for broker in brokers:
+        host = hosts[broker.id]
         fate = final.fates[broker]
-        text = advice or _advice_without_details(fate)
-        steps.append(_step_for(str(broker), text, _command(hosts[broker.id], fate)))
+        text = _for(str(broker), advice or _advice_without_details(fate))
+        below = Instruction(text, _command(host, fate), is_command_below=True)
         if fate is Fate.START_FAILED:
-            steps.append(start_after_failure(broker, hosts[broker.id]))
+            steps += [replace(below, place=Place.FIX), start_after_failure(broker, host)]
+        elif broker.id in needing_a_fix:  # the command below shows only its status
+            text = f"If {broker} is not running, start it"
+            steps.append(Instruction(text, host.start_by_hand, Place.START, (broker.id,)))
+        else:
+            steps.append(replace(below, place=Place.START, broker_ids=(broker.id,)))
     subject = names(brokers) or "another Kafka node"
     if not brokers:
-        steps.append(_step_for(subject, advice or "Follow the advice in the run's last message"))
+        text = _for(subject, advice or "Follow the advice in the run's last message")
+        steps.append(Instruction(text, place=Place.START))
     ids = tuple(broker.id for broker in brokers)
     return Incident(Kind.DOWN, code, summary or f"{subject} may be DOWN", ids, tuple(steps))
 
@@ -223,7 +246,7 @@ def start_after_failure(broker: Broker, host: Host) -> Instruction:
         f"If {start_option(broker)} is wrong, correct it in this command. Then, if {broker} is not "
         "running, start it"
     )
-    return Instruction(text, host.start_by_hand)
+    return Instruction(text, host.start_by_hand, Place.START, (broker.id,))
 
 
 def _advice_without_details(fate: Fate) -> str:
@@ -232,17 +255,24 @@ def _advice_without_details(fate: Fate) -> str:
     return CHECK_STATUS if ADVICE[fate].shows_status else FIX_AND_START
 
 
-def _step_for(subject: str, advice: str, command: str = "") -> Instruction:
-    return Instruction(f"For {subject}: {advice[0].lower()}{advice[1:]}", command)
+def _for(subject: str, advice: str) -> str:
+    return f"For {subject}: {advice[0].lower()}{advice[1:]}"
 
 
 def _commands(
-    final: FinalState, fates: Sequence[Fate], hosts: Mapping[int, Host]
+    final: FinalState,
+    fates: Sequence[Fate],
+    hosts: Mapping[int, Host],
+    needing_a_fix: Collection[int],
 ) -> tuple[str, ...]:
     commands = [hosts[broker.id].stop_by_hand for broker in final.having(Fate.MUST_STOP)]
     for group in URGENCY:
         for broker in final.having(*group.intersection(fates)):
-            commands.append(_command(hosts[broker.id], final.fates[broker]))
+            host = hosts[broker.id]
+            if broker.id in needing_a_fix:
+                commands.append(host.status_by_hand)
+            else:
+                commands.append(_command(host, final.fates[broker]))
     return tuple(commands)
 
 
@@ -281,7 +311,9 @@ def _outcome_if_all_up(
     if ended_by.status == ExitStatus.REFUSED:
         return Outcome(status, str(ended_by), code)
     if not final.incomplete:
-        return Outcome(status, f"{ended_by}{state or '. No broker is left to restart'}", code)
+        step = RUN_AGAIN if code == STALLED and not final.fates else ""
+        message = f"{ended_by}{state or '. No broker is left to restart'}"
+        return Outcome(status, message, code, resume_step=step)
     commands = (resume([broker.id for broker in final.incomplete]),)
     if has_steps:
         when = "After these steps" + (", and in the next window" if code == "window-over" else "")

@@ -98,7 +98,7 @@ def election_steps(command: str) -> list[Instruction]:
 
 
 def stop_step(node: Broker, command: str, when: str = "NOW") -> Instruction:
-    return Instruction(f"Stop {node} {when}", command, Place.FIRST)
+    return Instruction(f"Stop {node} {when}", command, Place.FIRST, (node.id,))
 
 
 def data_loss_incident(roll: Roll, nodes: Sequence[Broker]) -> Incident:
@@ -186,16 +186,19 @@ def recovery_steps(
     starts = [_start(node, loss, start_command(node)) for node, loss in losses.items()]
     if any(loss.emptied_partition for loss in losses.values()):
         starts += election_steps(election)
-    return tuple(dict.fromkeys([*stops, *map(Instruction, [*restores, *moves]), *starts]))
+    fixes = [Instruction(text, place=Place.FIX) for text in (*restores, *moves)]
+    return tuple(dict.fromkeys([*stops, *fixes, *starts]))
 
 
 def _start(node: Broker, loss: DataLoss, command: str) -> Instruction:
+    text = f"Only then, start {node}"
     if loss.old_volumes:  # the command itself may hold the old definition, so it is not printed
-        return Instruction(
-            f"Only then, start {node} in a new container with that definition. With the old "
-            "definition, it would get another empty volume"
+        command = ""
+        text += (
+            " in a new container with that definition. With the old definition, it would get "
+            "another empty volume"
         )
-    return Instruction(f"Only then, start {node}", command)
+    return Instruction(text, command, Place.START, (node.id,))
 
 
 def _restore_data(node: Broker, loss: DataLoss) -> list[str]:

@@ -30,6 +30,7 @@ from kafka_rolling_restart.roll.losses.loss_messages import (
 )
 from kafka_rolling_restart.roll.marker import RecordedLoss, RecoveryMarker
 from kafka_rolling_restart.roll.running_settings import read_topic_settings, request_settings
+from kafka_rolling_restart.roll.trouble.stall_messages import with_fix_for_lockouts
 from kafka_rolling_restart.rules.hazards import TIERED_STORAGE, find_tiered_topics, is_still_lost
 
 
@@ -83,7 +84,7 @@ class RecordedLosses:
             else:
                 marker.remove_loss(record.node.id)
         if lasting and not self.is_ignored:
-            raise self._refusal(sorted(lasting, key=lambda finding: not finding.is_losing))
+            raise self._refusal(sorted(lasting, key=lambda finding: not finding.is_losing), marker)
 
     def _find_lasting(self, record: RecordedLoss) -> _Lasting | None:
         node = record.node
@@ -116,7 +117,7 @@ class RecordedLosses:
                 return bool(partitions) and all(node.id not in item.assigned for item in partitions)
         return False
 
-    def _refusal(self, lasting: list[_Lasting]) -> Refused:
+    def _refusal(self, lasting: list[_Lasting], marker: RecoveryMarker) -> Refused:
         first, *others = lasting
         summary = f"{first.record.node} {first.state}"
         sentences = [f"{summary}: {_describe(first.record)}"]
@@ -145,7 +146,8 @@ class RecordedLosses:
         )
         ids = tuple(node.id for node in losses)
         incident = Incident(Kind.DATA_LOSS, LOSES_DATA, summary, ids, steps)
-        return Refused(". ".join(sentences), code=LOSES_DATA, incidents=[incident])
+        incidents = with_fix_for_lockouts([incident], marker)
+        return Refused(". ".join(sentences), code=LOSES_DATA, incidents=incidents)
 
 
 def _describe(record: RecordedLoss) -> str:

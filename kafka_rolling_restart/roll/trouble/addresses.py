@@ -32,18 +32,20 @@ def require_same_addresses(roll: Roll) -> None:
     for node, move in moves.items():
         roll.update_record(node, problem="has moved to another address")
         roll.restart_again_on_resume(node, "it needs its old address back")
-        host = roll.hosts[node.id]
-        stop = (
-            f"The resume command needs SSH at the new address. If that fails, stop {node} by hand"
-        )
-        start = "If you have stopped it, start it once its process has exited"
-        steps = (
-            WRITE_LISTENERS,
-            Instruction(stop, host.stop_by_hand),
-            Instruction(start, host.start_by_hand),
-        )
-        incidents.append(Incident(Kind.MOVED, CODE, move, (node.id,), steps))
+        incidents.append(move_incident(roll, node, move))
     raise EndedEarly("clients may be UNABLE TO CONNECT there", code=CODE, incidents=incidents)
+
+
+def move_incident(roll: Roll, node: Broker, summary: str) -> Incident:
+    host = roll.hosts[node.id]
+    stop = f"The resume command needs SSH at the new address. If that fails, stop {node} by hand"
+    start = "If you have stopped it, start it once its process has exited"
+    steps = (
+        WRITE_LISTENERS,
+        Instruction(stop, host.stop_by_hand, Place.RESTART, (node.id,)),
+        Instruction(start, host.start_by_hand, Place.RESTART, (node.id,)),
+    )
+    return Incident(Kind.MOVED, CODE, summary, (node.id,), steps)
 
 
 def _describe_move(roll: Roll, node: Broker) -> str:

@@ -101,7 +101,7 @@ def report_at_end(roll: Roll, final: FinalState) -> None:
     ]
     _, crashes = _check(roll, nodes, QUERY_LIMIT_S)
     for crash in crashes:
-        roll.report.warn(crash.evidence, code=FAILED_AGAIN, incidents=[crash.incident])
+        roll.warn_once(crash.evidence, code=FAILED_AGAIN, incidents=[crash.incident])
     roll.set_incidents(FAILED_AGAIN, [crash.incident for crash in crashes])
 
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from kafka_rolling_restart.errors import Refused, RegistryUnavailable, UsageError
-from kafka_rolling_restart.incident import Incident, Instruction, Kind
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.verdict import Health, Verdict
 from kafka_rolling_restart.registry.base import Registry
@@ -30,10 +30,9 @@ def find_left_down(marker: RecoveryMarker, commands_of: CommandsOf) -> list[Inci
             continue
         summary = f"{node} may be DOWN: an earlier run was restarting it, and it is not back"
         text = f"Check the process of {node}. If it is not running, start it on its host, as root"
-        step = Instruction(text, commands_of(node)[1])
-        incident = Incident(Kind.DOWN, CODE, summary, (node.id,), (step,))
-        incidents.append(with_fix_for_lockouts(incident, marker))
-    return incidents
+        step = Instruction(text, commands_of(node)[1], Place.START, (node.id,))
+        incidents.append(Incident(Kind.DOWN, CODE, summary, (node.id,), (step,)))
+    return list(with_fix_for_lockouts(incidents, marker))
 
 
 @contextmanager

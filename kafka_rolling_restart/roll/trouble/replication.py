@@ -9,7 +9,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from kafka_rolling_restart.errors import RegistryUnavailable
-from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place, with_steps
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, with_steps
 from kafka_rolling_restart.model.broker import counted
 from kafka_rolling_restart.model.changes import Unreadable
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
@@ -176,13 +176,15 @@ def find_suspicions(roll: Roll) -> list[Incident]:
 
 
 def _unless_it_passes(isolation: Incident) -> Incident:
-    """Make the steps conditional. They stay together, so that the condition covers no others."""
+    """Make the steps conditional. The last one starts the broker, whatever has stopped it."""
+    duration = f"out of the ISR for more than {ISOLATION_WARNING_S:g} s"
     wait = Instruction(
-        "Follow the next steps only if the replicas stay out of the ISR for more than "
-        f"{ISOLATION_WARNING_S:g} s"
+        f"Follow the next steps only if the replicas stay {duration}", combined_text=""
     )
-    steps = [replace(step, place=Place.IN_ORDER) for step in isolation.steps]
-    return replace(isolation, steps=(wait, *steps))
+    condition = f"If the followers of {some_brokers(isolation.broker_ids)} have been {duration}"
+    *steps, start = isolation.steps
+    conditional = [step.on_condition(condition) for step in steps]
+    return replace(isolation, steps=(wait, *conditional, start))
 
 
 def find_denying_brokers(roll: Roll) -> list[Incident]:

@@ -11,7 +11,6 @@ from kafka_rolling_restart.incident import (
     Instruction,
     Kind,
     Place,
-    in_their_places,
 )
 from kafka_rolling_restart.model.broker import Broker, counted
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
@@ -92,36 +91,35 @@ def settled_state(roll: Roll, stalls: Sequence[Stall]) -> ClusterState | None:
 
 def while_running(incident: Incident) -> Incident:
     """Return an incident for a run that is still waiting, and would react to an intervention."""
-    return replace(incident, steps=in_their_places([*incident.steps, END_THIS_RUN]))
+    first = [step for step in incident.steps if step.place is Place.FIRST]
+    others = [step for step in incident.steps if step.place is not Place.FIRST]
+    return replace(incident, steps=(*first, END_THIS_RUN, *others))
 
 
-def with_fix_for_lockouts(down: Incident, marker: RecoveryMarker) -> Incident:
-    """Return the incident of brokers that may be down, with a first step for those whose lockout
-    is recorded. Their start would lock the clients out again."""
-    ids = [lockout.node.id for lockout in marker.lockouts if lockout.node.id in down.broker_ids]
-    if not ids:
-        return down
+def with_fix_for_lockouts(
+    incidents: Sequence[Incident], marker: RecoveryMarker
+) -> tuple[Incident, ...]:
+    """Add a step before the start of each broker whose lockout is recorded, but is not one of these
+    incidents. That start would lock the clients out again."""
+    recorded = {lockout.node.id for lockout in marker.lockouts}
+    for incident in incidents:
+        if incident.kind is Kind.LOCKOUT:
+            recorded.difference_update(incident.broker_ids)
+    return tuple(_with_fix_before_start(incident, recorded) for incident in incidents)
+
+
+def _with_fix_before_start(incident: Incident, locked_out: Collection[int]) -> Incident:
+    starts = [step for step in incident.steps if step.place is Place.START]
+    ids = [broker_id for step in starts for broker_id in step.broker_ids if broker_id in locked_out]
     text = (
         f"Clients were locked out of {some_brokers(ids)}. Before any start, make sure that the "
         "cause has been corrected on every host"
     )
-    return replace(down, steps=(Instruction(text, place=Place.FIX), *down.steps))
-
-
-def after_other_starts(incident: Incident, down_ids: Collection[int]) -> Incident:
-    """Return a lockout that stops its brokers only once the others that are down are back. Return
-    any other incident unchanged."""
-    are_only_others_down = bool(down_ids) and set(incident.broker_ids).isdisjoint(down_ids)
-    postponed = (Place.BEFORE_FIX, Place.START)
-    has_stop = any(step.place is Place.BEFORE_FIX for step in incident.steps)
-    if incident.kind is not Kind.LOCKOUT or not are_only_others_down or not has_stop:
+    fix = Instruction(text, place=Place.FIX)
+    if not ids or fix in incident.steps:
         return incident
-    wait = Instruction("Wait until the brokers that were down are back in the ISR")
-    steps = [
-        replace(step, place=Place.IN_ORDER) if step.place in postponed else step
-        for step in incident.steps
-    ]
-    return replace(incident, steps=in_their_places([wait, *steps]))
+    index = incident.steps.index(starts[0])
+    return replace(incident, steps=(*incident.steps[:index], fix, *incident.steps[index:]))
 
 
 def describe_lockout(
@@ -134,28 +132,22 @@ def describe_lockout(
     would take partitions offline. ``state`` has the ISRs, if they are known. It does not show the
     partitions that are ``still_isolated`` on a broker that is down or cannot be seen."""
     ids = tuple(stall.broker_id for stall in stalls)
-    verb = "are"
-    steps = []
-    groups = {group for stall in stalls for group in stall.groups}
-    if len(groups) == 1 and not any(stall.topics for stall in stalls):
-        verb = "may be"
-        text = (
-            f"First check the consumers of group {groups.pop()}, because one bad record or one "
-            "slow consumer can also cause this. Once they commit again, this run continues by "
-            "itself, or can be resumed if it has ended. Follow the other steps only if they cannot "
-            "fetch from the broker"
-        )
-        steps.append(Instruction(text, place=Place.FIRST))
     isolation = []
     if isolated := isolated_by(stalls, state) or still_isolated:
         isolation.append(describe_isolation(roll, isolated, ids))
+        undo, *restarts = isolation[0].steps
         # The broker may also be alone in the ISR because another one has failed.
-        steps += in_their_places([*isolation[0].steps, _fix_lockout(roll, ids)])
+        steps = [undo, _fix_lockout(roll, ids), *restarts]
     else:
-        steps += _lockout_steps(roll, ids, are_isrs_known=bool(state and not state.unknown))
+        steps = _lockout_steps(roll, ids, state)
+    verb = "are"
+    groups = {group for stall in stalls for group in stall.groups}
+    if len(groups) == 1 and not any(stall.topics for stall in stalls):
+        verb = "may be"
+        steps = _unless_consumers_are_the_cause(roll, groups.pop(), ids, steps)
     if not roll.marker.is_stored:
         text = "The stall could not be recorded in the cluster, so do not resume before the fix"
-        steps.append(Instruction(text))
+        steps.append(Instruction(text, place=Place.LAST))
     option = ignore_option(roll, stalls)
     text = f"Only if the restart is not the cause, add {option} to the resume command"
     steps.append(Instruction(text, place=Place.LAST))
@@ -169,23 +161,60 @@ def describe_lockout(
     return [lockout, *isolation]
 
 
-def _lockout_steps(roll: Roll, ids: Sequence[int], are_isrs_known: bool) -> list[Instruction]:
+def _unless_consumers_are_the_cause(
+    roll: Roll, group: str, ids: Sequence[int], steps: Sequence[Instruction]
+) -> list[Instruction]:
+    """Make the steps of a lockout conditional, if only one consumer group has stalled. A broker
+    that is down is started in either case."""
+    check = (
+        f"First check the consumers of group {group}, because one bad record or one slow consumer "
+        "can also cause this"
+    )
+    text = (
+        f"{check}. Once they commit again, this run continues by itself, or can be resumed if it "
+        "has ended. Follow the other steps only if they cannot fetch from the broker"
+    )
+    condition = f"Unless the consumers of group {group} are the cause"
+    fix = _fix_lockout(roll, ids)
+    conditional = [Instruction(text, place=Place.FIRST, combined_text=check)]
+    for step in steps:
+        is_conditional = step.place is Place.STOP or step == fix
+        conditional.append(step.on_condition(condition) if is_conditional else step)
+    if roll.watch.absent.isdisjoint(ids):
+        return conditional
+    return [replace(step, text=step.combined_text or step.text) for step in conditional]
+
+
+def _lockout_steps(roll: Roll, ids: Sequence[int], state: ClusterState | None) -> list[Instruction]:
     """Return the steps of the guide's procedure for a lockout. They also work if a person has
     stopped or restarted the broker meanwhile."""
-    is_another_down = bool(roll.watch.absent.difference(ids))
-    condition = ", as far as min ISR allows" if len(ids) > 1 or is_another_down else ""
-    stops = [] if are_isrs_known else [Instruction(CHECK_ISR, place=Place.BEFORE_FIX)]
+    # A broker that was down before this run began is not among the absent ones.
+    down = roll.watch.absent.union(state.fenced, state.unlisted) if state else roll.watch.absent
+    condition = ", as far as min ISR allows" if len(ids) > 1 or down.difference(ids) else ""
+    stops = []
+    if state is None or state.unknown:
+        running = tuple(broker_id for broker_id in ids if broker_id not in roll.watch.absent)
+        place = Place.STOP if running else Place.BEFORE_FIX
+        stops.append(Instruction(CHECK_ISR, place=place, broker_ids=running or tuple(ids)))
     starts = []
     for broker_id in ids:
-        host = roll.hosts.get(broker_id)
+        stop, start = _commands_of(roll, broker_id)
         text = f"Stop broker {broker_id}{condition}. The outage lasts until it is stopped or fixed"
+        place = Place.STOP
         if broker_id in roll.watch.absent:
             text = f"Make sure that broker {broker_id} is stopped, or it locks clients out again"
-        stops.append(Instruction(text, host.stop_by_hand if host else "", Place.BEFORE_FIX))
+            place = Place.BEFORE_FIX
+        stops.append(Instruction(text, stop, place, (broker_id,)))
         text = f"Start broker {broker_id} again"
-        starts.append(Instruction(text, host.start_by_hand if host else "", Place.START))
+        starts.append(Instruction(text, start, Place.START, (broker_id,)))
     downgrade = "If the fix was a downgrade of Kafka, upgrade the clients before you resume"
-    return list(in_their_places([*stops, _fix_lockout(roll, ids), *starts, Instruction(downgrade)]))
+    return [*stops, _fix_lockout(roll, ids), *starts, Instruction(downgrade, place=Place.LAST)]
+
+
+def _commands_of(roll: Roll, broker_id: int) -> tuple[str, str]:
+    """Return the commands that stop and start a broker by hand, or "" if its host is unknown."""
+    host = roll.hosts.get(broker_id)
+    return (host.stop_by_hand, host.start_by_hand) if host else ("", "")
 
 
 def describe_isolation(
@@ -211,13 +240,13 @@ def describe_isolation(
         undo += ", which ends the outage without a restart"
     steps = [Instruction(undo, place=Place.FIX)]
     for broker_id in down:
-        host = roll.hosts.get(broker_id)
+        _, start = _commands_of(roll, broker_id)
         text = (
             f"Only broker {broker_id} has all records of its partitions, so do not force an "
             "unclean leader election. If it has a process from before the fix, stop that. Then "
             f"start broker {broker_id}"
         )
-        steps.append(Instruction(text, host.start_by_hand if host else "", Place.START))
+        steps.append(Instruction(text, start, Place.START, (broker_id,)))
     running = [broker_id for broker_id in stalled_ids or leaders if broker_id not in down]
     steps += _restarts_after_isolation(roll, running)
     return Incident(Kind.ISOLATED, UNDER_REPLICATED, summary, leaders, tuple(steps))
@@ -226,20 +255,19 @@ def describe_isolation(
 def _restarts_after_isolation(roll: Roll, ids: Sequence[int]) -> list[Instruction]:
     if not ids:
         return []
-    steps = [
-        Instruction(
-            "Wait until the other replicas are back in the ISR. If only a restart applies the "
-            "fix, as with a certificate, do not wait: those partitions are then offline until the "
-            "broker is back"
-        )
-    ]
+    wait = (
+        "Wait until the other replicas are back in the ISR. If only a restart applies the fix, as "
+        "with a certificate, do not wait: those partitions are then offline until the broker is "
+        "back"
+    )
+    steps = [Instruction(wait, place=Place.WAIT, broker_ids=tuple(ids))]
     for number, broker_id in enumerate(ids):
-        host = roll.hosts.get(broker_id)
+        stop, start = _commands_of(roll, broker_id)
         when = "Once that broker is back" if number else "Only then"
         text = f"{when}, restart broker {broker_id}, so that it reads the restored files. Stop it"
-        steps.append(Instruction(text, host.stop_by_hand if host else ""))
+        steps.append(Instruction(text, stop, Place.RESTART, (broker_id,)))
         text = f"Once its process has exited, start broker {broker_id}"
-        steps.append(Instruction(text, host.start_by_hand if host else ""))
+        steps.append(Instruction(text, start, Place.RESTART, (broker_id,)))
     return steps
 
 

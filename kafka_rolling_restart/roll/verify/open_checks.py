@@ -61,9 +61,8 @@ def find_suspicions(roll: Roll) -> list[Incident]:
     steps = []
     if nodes := [node for node in checks if checks[node].are_settings_unverified]:
         summaries.append(f"the settings of {names(nodes)} are UNVERIFIED")
-        steps.append(
-            Instruction(f"On {names(nodes)}, check NOW that the properties file is complete")
-        )
+        text = f"On {names(nodes)}, check NOW that the properties file is complete"
+        steps.append(Instruction(text, place=Place.FIRST))
     if nodes := [node for node in checks if checks[node].is_data_unverified]:
         reason = _describe_suspicion(roll) or "the offsets were not compared"
         summaries.append(f"the data of {names(nodes)} is UNVERIFIED, because {reason}")
@@ -72,7 +71,7 @@ def find_suspicions(roll: Roll) -> list[Incident]:
             "the partitions that have no other replica. If it does not, stop the broker and "
             "restore the old directory. Do that BEFORE you elect a leader or resume the roll"
         )
-        steps.append(Instruction(text, place=Place.FIRST))
+        steps.insert(0, Instruction(text, place=Place.FIRST))
         steps += election_steps(election_command(roll.registry, roll.settings.command_config))
     if not checks:
         return []

@@ -153,13 +153,21 @@ def _pending_stalled_broker(roll: Roll) -> Broker | None:
 
 def wait_until_ended(roll: Roll) -> None:
     """Wait for the recorded traffic, and clear the record, unless a stalled broker is still to be
-    restarted or the plan is empty. Raises `EndedEarly` if the traffic does not resume."""
-    if not roll.plan or _pending_stalled_broker(roll):
+    restarted. Raises `EndedEarly` if the traffic does not resume. A run with an empty plan has no
+    stop to hold, so it only warns if it cannot tell."""
+    if _pending_stalled_broker(roll):
         return
     for lockout in filter(_is_old, roll.marker.lockouts):
         roll.marker.remove_lockout(lockout.node.id)
     if lockouts := _in_force(roll):
-        _wait_for_traffic(roll, lockouts)
+        try:
+            _wait_for_traffic(roll, lockouts)
+        except EndedEarly as error:
+            if roll.plan or error.incidents:
+                raise
+            roll.report.warn(str(error), code=STALLED, is_urgent=True)
+            roll.update_progress(health=None, reasons=())
+            return
     if roll.progress.awaits_clients:
         roll.update_progress(awaits_clients=False)
 

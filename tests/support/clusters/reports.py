@@ -37,8 +37,10 @@ class RunReport:
 
     @property
     def steps(self) -> list[Step]:
-        incidents = self.fields["incidents"]
-        return list(dict.fromkeys(Step(**step) for item in incidents for step in item["steps"]))
+        """The steps in their printed order, which each incident has in full."""
+        procedures = [[Step(**step) for step in item["steps"]] for item in self.fields["incidents"]]
+        assert all(steps == procedures[0] for steps in procedures)
+        return procedures[0] if procedures else []
 
     @property
     def step_commands(self) -> list[str]:

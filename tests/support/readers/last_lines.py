@@ -4,8 +4,8 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from kafka_rolling_restart.incident import steps_of
 from kafka_rolling_restart.output.incidents import as_comments
+from kafka_rolling_restart.procedure import steps_of
 
 MESSAGE_WITH_CODE = re.compile(r"(?P<message>.*) \[(?P<code>[a-z0-9-]+)\]$")
 

@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from kafka_rolling_restart.incident import Instruction, Kind, Place, find_new, steps_of
+from kafka_rolling_restart.incident import Instruction, Kind, find_new
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, Step
 from kafka_rolling_restart.output.metrics_file import MetricsFile
-from kafka_rolling_restart.output.notify import MAX_LISTED, RESEND_AFTER_S, Notifier
+from kafka_rolling_restart.output.notify import MAX_LISTED, Notifier
 from kafka_rolling_restart.output.page import PageFile
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.output.report_file import document
@@ -55,13 +55,25 @@ def test_repeats_are_avoided_by_broker_and_kind():
     assert incidents == (ISOLATED, other_broker, other_kind)
 
 
-def test_steps_of_several_incidents_occur_once_and_in_their_places():
-    first, middle, last = (
-        Instruction(place.name, place=place) for place in (Place.FIRST, Place.IN_ORDER, Place.LAST)
-    )
-    incidents = [replace(CRASH, steps=(last, middle)), replace(ISOLATED, steps=(middle, first))]
+def test_each_incident_in_json_has_the_steps_of_all_incidents_and_suspicions():
+    suspicion = replace(CRASH, kind=Kind.UNVERIFIED, steps=(Instruction("Check its file"),))
+    outcome = replace(OUTCOME, incidents=(ISOLATED, CRASH), suspicions=(suspicion,))
+    events = Events()
+    events.put(outcome)
 
-    assert steps_of(incidents) == (first, middle, last)
+    first, second = document(sample_run(), WAITING, outcome)["incidents"]
+
+    texts = ["Undo the `change`", "Stop it", "Check its log", "Check its file"]
+    assert [step["text"] for step in first["steps"]] == texts
+    assert first["steps"] == second["steps"] == events[-1]["incidents"][1]["steps"]
+
+
+def test_warning_has_the_steps_of_the_other_open_incidents_too():
+    entries = EntryRecorder()
+
+    Report(entries).warn("", code=CRASH.code, incidents=[CRASH], other_incidents=[ISOLATED])
+
+    assert [step.text for step in entries[0].steps][::2] == ["Undo the `change`", "Check its log"]
 
 
 def test_log_has_the_summary_first_then_the_steps_and_the_resume_command_last():
@@ -175,20 +187,29 @@ def test_incident_is_sent_again_only_if_it_has_ended_in_between():
     assert [event["incidents"] for event in events] == [[], [AS_JSON], [AS_JSON], []]
 
 
-def test_open_incident_is_sent_again_until_a_call_succeeds():
+def test_open_incident_is_sent_again_with_backoff_until_a_call_succeeds():
     events = Events()
     events.put(WAITING)
+
+    def times_of_calls(duration_s):
+        times = []
+        for second in range(1, duration_s + 1):
+            count = len(events)
+            events.now += 1
+            events.notifier.idle()
+            times += [second for event in events[count:] if event["event"] == "trouble"]
+        return times
+
+    events.notifier._reported_step = WAITING.step_began  # no event about the long wait
     events.problem = "the command exited with code 22"
     events.put(DURING_INCIDENT)
-    counts = []
+    assert times_of_calls(2130) == [30, 90, 210, 450, 930, 1530, 2130]
 
-    for problem, seconds in [("503", 1), ("503", RESEND_AFTER_S), ("", RESEND_AFTER_S), ("", 200)]:
-        events.problem = problem
-        events.now += seconds
-        events.notifier.idle()
-        counts.append(sum(bool(event["incidents"]) for event in events))
+    events.put(replace(WAITING, incidents=(ISOLATED, CRASH)))  # a new one begins with 30 s again
+    assert times_of_calls(30) == [30]
 
-    assert counts == [1, 2, 3, 3]
+    events.problem = ""
+    assert times_of_calls(2000) == [60]
 
 
 def test_line_ends_with_its_code_only_once():

@@ -312,10 +312,13 @@ def test_steps_for_a_locked_out_broker_that_was_stopped_are_one_procedure():
 
     assert world.run().exit_code == ExitStatus.BROKER_DOWN
 
-    down, lockout = world.outcome.incidents
+    assert kinds(world.outcome.incidents) == [(Kind.DOWN, (1,)), (Kind.LOCKOUT, (1,))]
     host = world.roll.hosts[1]
-    assert down.steps == lockout.steps
-    assert [step.command for step in down.steps[:3]] == [host.stop_by_hand, "", host.start_by_hand]
+    commands = [step.command for step in world.outcome.steps if step.command]
+    assert commands == [host.stop_by_hand, host.start_by_hand]
+    assert "on every host" in world.ending.steps[1]
+    # a script that ran a start command there would lock the clients out again
+    assert world.ending.commands == world.outcome.commands == (host.status_by_hand,)
     assert world.ending.steps[2].endswith(host.start_by_hand)
     assert "resume the roll" in world.ending.steps[-1]
 
@@ -470,8 +473,51 @@ def test_gauge_stays_until_the_clients_of_a_recorded_lockout_are_back(tmp_path):
 
     assert gauges_during(*world.arguments)[-1] == 1
     assert set(gauges_during(*SHORT_RUN, "--broker-ids=1", "--started-before=1h")) == {1}
-    assert world.ending.code == "nothing-to-restart"
+    assert kinds(world.outcome.incidents) == [(Kind.LOCKOUT, (1,))]  # although the plan is empty
     assert set(gauges_during(*SHORT_RUN, "--broker-ids=1")) == {1}  # a restart without the fix
 
     world.clients._locked_out = ()
     assert gauges_during(*SHORT_RUN, "--broker-ids=1", "--elect-preferred-leaders")[-1] == 0
+
+
+def test_run_with_an_empty_plan_only_warns_if_it_cannot_check_a_recorded_lockout():
+    world = lockout_world()
+    world.run()
+    marker = world.lock.marker
+    world.registry.offset_source = lambda: None
+
+    assert world.run_cli(*SHORT_RUN, "--broker-ids=1", "--started-before=1h").exit_code == 0
+
+    assert world.ending.code == "nothing-to-restart"
+    assert "cannot connect to the brokers" in world.lines_with("clients-stalled")[-1]
+    assert world.lock.marker == marker
+    assert world.roll.progress.awaits_clients  # which keeps the gauge
+
+
+def test_isolated_broker_that_is_down_gets_a_status_command_below_its_steps():
+    world = isolation_world()
+    once_open(world, world.servers[2].terminate)
+
+    world.run()
+
+    host = world.roll.hosts[3]
+    assert world.ending.commands == (host.status_by_hand,)
+    assert any(step.endswith(host.start_by_hand) for step in world.ending.steps)
+
+
+def test_broker_that_once_led_only_an_accepted_partition_is_not_called_isolated_later():
+    world = CliWorld(replace(THREE, brokers=(HEALTHY_BROKER,) * 4))
+    accepted = CutOffPartition("old", (4, 1, 2), out_of_sync=(1, 2))
+    followed = BackgroundPartition("busy", (4, 1, 2))
+    idle = CutOffPartition("idle", (4, 1, 2), out_of_sync=(1, 2))
+
+    def partitions(moment):
+        age_s = moment - world.command_started_at
+        return [accepted, *[followed] * (age_s > 10), *[idle] * (20 < age_s < 65)]
+
+    world.background.at = partitions
+
+    result = world.run_cli("--broker-ids=3", "--accept-out-of-sync=old")
+
+    assert result.exit_code == 0
+    assert world.report_file.incidents == []
