@@ -5,12 +5,16 @@ from functools import partial
 
 import pytest
 
+from tests.support.fakes.name_server import name_server
+
 from .base import BaseLab
 from .cache import LabCache, kind_of_lab
 from .kraft import KraftLab
 from .lab import Lab, Mode
 from .pager import Pager
 from .prerequisites import missing
+
+__all__ = ["name_server"]
 
 
 def pytest_configure(config: pytest.Config) -> None:

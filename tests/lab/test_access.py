@@ -128,14 +128,13 @@ def test_registrations_are_read_with_mutual_tls_and_digest_authentication(
 
 
 def test_server_with_an_unknown_ca_or_a_wrong_host_name_is_rejected(
-    harness: ZooKeeperChroot,
+    harness: ZooKeeperChroot, name_server
 ) -> None:
     # Write other.pem, a CA that did not issue the server's certificate.
     CertificateAuthority(harness.directory, "other")
-    # Build another spelling of the server's IP address: 127.0.1.2 can be written as 127.0.258. It
-    # reaches the same server, but the certificate does not list that name.
-    third_octet = int(harness.address.split(".")[2])
-    another_name = f"127.0.{third_octet * 256 + ZOOKEEPER_HOST}:{SECURE_PORT}"
+    # This name leads to the same server, but the certificate does not list it.
+    name_server.records["zookeeper.test"] = [harness.address]
+    another_name = f"zookeeper.test:{SECURE_PORT}"
 
     wrong_name_error = connection_error(another_name, tls_access(harness))
     unknown_ca_error = connection_error(harness.secure_hosts, tls_access(harness, ca="other"))
