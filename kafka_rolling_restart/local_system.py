@@ -111,14 +111,6 @@ def allow_open_files(wanted: int) -> None:
             return
 
 
-def may_be_resolver_outage(error: socket.gaierror) -> bool:
-    """Return whether a failed look-up may mean that no name server responds. macOS reports that
-    like an unknown name."""
-    if sys.platform == "darwin":
-        return error.errno in (socket.EAI_AGAIN, socket.EAI_NONAME)
-    return error.errno == socket.EAI_AGAIN
-
-
 def limit_unacknowledged_time(connection: socket.socket, seconds: int) -> None:
     """Break a TCP connection whose data has not been acknowledged for so long."""
     user_timeout = getattr(socket, "TCP_USER_TIMEOUT", None)

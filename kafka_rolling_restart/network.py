@@ -8,10 +8,9 @@ import socket
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from kafka_rolling_restart import local_system
 from kafka_rolling_restart.parallel import in_background
 
 # The timeout for the first look-up of a name. If the first name server is down, each takes 5 s.
@@ -74,8 +73,8 @@ class _Name:
     expires_at: float = -math.inf  # of the result; never, while a look-up is in flight
     finished: threading.Event = field(default_factory=threading.Event)
     slow_until: float = -math.inf  # see `SLOW_FOR_S`
-    # The address that last accepted a connection: for each port, and under None for any port.
-    working: dict[int | None, str] = field(default_factory=dict)
+    # The addresses that could not be reached: for each port, and under None for a new port.
+    unreachable: dict[int | None, frozenset[str]] = field(default_factory=dict)
 
     @property
     def has_addresses(self) -> bool:
@@ -85,12 +84,29 @@ class _Name:
         """Wait for the look-up in flight, until ``timeout`` s after it began."""
         self.finished.wait(max(self.began_at + timeout - time.monotonic(), 0))
 
+    def unreachable_at(self, port: int) -> frozenset[str]:
+        return self.unreachable.get(port, self.unreachable.get(None, frozenset()))
+
+    def note_attempts(self, port: int, responded: Mapping[str, bool]) -> None:
+        """Remember which addresses could not be reached while another one responded. If none did,
+        the host or our own network is down, which says nothing about a single address.
+
+        A refusal is a response: it costs little, and ends when its broker is back.
+        """
+        if any(responded.values()):
+            failed = {ip for ip in responded if not responded[ip]}
+            unreachable = self.unreachable_at(port).difference(responded).union(failed)
+            self.unreachable |= {port: unreachable, None: unreachable}
+
 
 class Resolver:
     """The names and addresses of a run, which all its direct connections and threads share.
 
     The system's look-ups have no time limit, so they run on other threads, at most one for each
     name. An answer is kept however late it arrives. Until then, the known addresses are used.
+
+    A failed look-up never replaces them, because an outage often looks like an unknown name: on
+    macOS, with `myhostname` in nsswitch.conf, or if a second name server does not know the name.
     """
 
     def __init__(self) -> None:
@@ -135,8 +151,10 @@ class Resolver:
     def connect(
         self, address: tuple[str, int], timeout: float, family: int = socket.AF_UNSPEC
     ) -> socket.socket:
-        """Return a connection to the first address of a host that accepts it. The one that last
-        worked comes first, and otherwise IPv4, as in Java.
+        """Return a connection to the first address of a host that accepts it. IPv4 comes first, as
+        in Java, and addresses that could not be reached come last. Otherwise, the name server's
+        order is kept: an address may accept connections and never answer, and only the rotation by
+        the name server gets past it.
 
         All addresses share ``timeout`` (s), so that a silent one leaves time for the next. Once
         connected, each answer may take the whole ``timeout``. Raises `OSError`: a `TimeoutError` if
@@ -145,10 +163,9 @@ class Resolver:
         host, port = address
         until = time.monotonic() + timeout
         name = self._refresh(host, family)
-        preferred = name.working.get(port) or name.working.get(None)
-        addresses = sorted(_addresses(name, timeout), key=lambda ip: ip != preferred)
-        connection, ip = _connect_to_any(addresses, port, until)
-        name.working |= {port: ip, None: ip}
+        unreachable = name.unreachable_at(port)
+        addresses = sorted(_addresses(name, timeout), key=lambda ip: ip in unreachable)
+        connection = _connect_to_any(name, addresses, port, until)
         connection.settimeout(timeout)
         # else the body of a request may wait 40 ms, until its headers are acknowledged
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -185,7 +202,8 @@ class Resolver:
                 name = self._queue.popleft()
             result = _ask_system(name)
             with self._lock:
-                name.result = result
+                if not (isinstance(result, OSError) and name.has_addresses):
+                    name.result = result
                 now = time.monotonic()
                 is_slow = now - name.began_at > LOOK_UP_AGAIN_S
                 name.slow_until = now + SLOW_FOR_S if is_slow else now
@@ -216,13 +234,9 @@ def _is_ip_address(host: str) -> bool:
 
 
 def _ask_system(name: _Name) -> Sequence[str] | OSError:
-    """Return the addresses of a name, or why it has none. An outage keeps the known ones."""
+    """Return the addresses of a name, or why it has none."""
     try:
         answers = socket.getaddrinfo(name.host, None, name.family, socket.SOCK_STREAM)
-    except socket.gaierror as error:
-        if isinstance(name.result, Sequence) and local_system.may_be_resolver_outage(error):
-            return name.result
-        return error
     except OSError as error:
         return error
     except ValueError as error:  # such as a label that is too long
@@ -244,8 +258,11 @@ def _addresses(name: _Name, timeout: float) -> Sequence[str]:
     return result
 
 
-def _connect_to_any(addresses: Sequence[str], port: int, until: float) -> tuple[socket.socket, str]:
-    """Return a connection to the first address that accepts it by ``until``, and that address."""
+def _connect_to_any(
+    name: _Name, addresses: Sequence[str], port: int, until: float
+) -> socket.socket:
+    """Return a connection to the first of a name's addresses that accepts it by ``until``."""
+    responded: dict[str, bool] = {}
     refusing: list[str] = []
     silent: list[str] = []
     errors: list[OSError] = []
@@ -253,7 +270,7 @@ def _connect_to_any(addresses: Sequence[str], port: int, until: float) -> tuple[
         share = max(until - time.monotonic(), 0.01) / (len(addresses) - index)
         limit = min(share, AFTER_REFUSAL_S) if refusing else share
         try:
-            return socket.create_connection((ip, port), limit), ip
+            connection = socket.create_connection((ip, port), limit)
         except TimeoutError:
             silent.append(ip)
             errors.append(TimeoutError("no connection"))
@@ -261,6 +278,11 @@ def _connect_to_any(addresses: Sequence[str], port: int, until: float) -> tuple[
             if isinstance(error, ConnectionRefusedError):
                 refusing.append(ip)
             errors.append(error)
+        else:
+            name.note_attempts(port, responded | {ip: True})
+            return connection
+        responded[ip] = ip in refusing
+    name.note_attempts(port, responded)
     # This is no proof that nothing listens: the port may be open at the other address.
     if refusing and silent:
         raise OSError(f"{refusing[0]} refused the connection, and {silent[0]} did not respond")

@@ -1,6 +1,8 @@
 """Fixtures that reuse a lab between tests, and reset it before each test."""
 
+import os
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from functools import partial
 
 import pytest
@@ -13,6 +15,7 @@ from .kraft import KraftLab
 from .lab import Lab, Mode
 from .pager import Pager
 from .prerequisites import missing
+from .private_network import private_network
 
 __all__ = ["name_server"]
 
@@ -98,3 +101,15 @@ def boot(lab_cache: LabCache) -> Callable[..., BaseLab]:
         return lab
 
     return boot_lab
+
+
+@pytest.fixture
+def boot_named(tmp_path, lab_cache):
+    """Return a factory for a lab in a network of its own."""
+    if os.geteuid() != 0:
+        pytest.skip("network namespaces need root")
+    if problem := missing("networks"):
+        pytest.skip(problem)
+    lab_cache.end()
+    with private_network(tmp_path) as network, ExitStack() as labs:
+        yield lambda lab_class, **options: labs.enter_context(lab_class(network, **options))

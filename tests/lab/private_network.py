@@ -18,6 +18,7 @@ from .prerequisites import program
 DOMAIN = "lab.test"
 NAME_SERVER = "127.0.0.53"
 DEAD_NAME_SERVER = "127.0.0.54"
+PUBLIC_NAME_SERVER = "127.0.0.55"
 CLONE_NEWNET = 0x40000000
 # Packets are dropped when they arrive. If they were dropped when they leave, the sender would get
 # an error. The output chain runs before NAT, so it marks those for a silent address.
@@ -43,12 +44,9 @@ class PrivateNetwork:
         self._resolv_conf = directory / "resolv.conf"
         self._hosts.touch()
         self._resolv_conf.write_text(f"nameserver {NAME_SERVER}\n")
-        command = [
-            *(program("dnsmasq"), "--no-daemon", "--conf-file=/dev/null", "--no-resolv"),
-            *("--no-hosts", f"--addn-hosts={self._hosts}", f"--local=/{DOMAIN}/"),
-            *("--bind-interfaces", f"--listen-address={NAME_SERVER}"),
-        ]
+        command = [*_dnsmasq(NAME_SERVER), f"--addn-hosts={self._hosts}"]
         self.name_server = Daemon("dnsmasq", command, directory)
+        self.public_name_server = Daemon("public-dns", _dnsmasq(PUBLIC_NAME_SERVER), directory)
 
     @property
     def launcher(self) -> list[str]:
@@ -77,6 +75,13 @@ class PrivateNetwork:
         self.silence(DEAD_NAME_SERVER)
         self._resolv_conf.write_text(f"nameserver {DEAD_NAME_SERVER}\nnameserver {NAME_SERVER}\n")
 
+    def add_public_name_server(self) -> None:
+        """Put a name server second in resolv.conf that knows none of the names."""
+        server = self.public_name_server
+        server.start()
+        wait_for("dnsmasq runs", lambda: "started" in server.log.read_text(), 10, server.log)
+        self._resolv_conf.write_text(f"nameserver {NAME_SERVER}\nnameserver {PUBLIC_NAME_SERVER}\n")
+
     def time_look_up(self, name: str) -> float:
         """Return how long (s) a successful look-up takes for a program with `launcher`."""
         began = time.monotonic()
@@ -103,18 +108,30 @@ def private_network(directory: Path) -> Iterator[PrivateNetwork]:
         _call_libc("unshare", CLONE_NEWNET)
         network = PrivateNetwork(directory)
         try:
-            _run(program("ip"), "link", "set", "lo", "up")
+            run_ip("link set lo up")
             _nft(RULES)
             network.name_server.start()
             network.wait_for_read(after=0)
             yield network
         finally:
             network.name_server.kill()
+            network.public_name_server.kill()
             _call_libc("setns", original.fileno(), CLONE_NEWNET)
 
 
 def add_ipv6_address(address: str) -> None:
-    _run(program("ip"), "address", "replace", f"{address}/128", "dev", "lo", "nodad")
+    run_ip(f"address replace {address}/128 dev lo nodad")
+
+
+def run_ip(arguments: str, launcher: Sequence[str] = ()) -> None:
+    _run(*launcher, program("ip"), *arguments.split())
+
+
+def _dnsmasq(address: str) -> list[str]:
+    return [
+        *(program("dnsmasq"), "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts"),
+        *(f"--local=/{DOMAIN}/", "--bind-interfaces", f"--listen-address={address}"),
+    ]
 
 
 def _call_libc(function: str, *arguments: int) -> None:

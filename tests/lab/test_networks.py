@@ -1,6 +1,7 @@
 """Rolls behind a slow name server, with names that have several addresses, and with IPv6 only."""
 
-import os
+import subprocess
+import sys
 import time
 from contextlib import ExitStack
 
@@ -23,10 +24,9 @@ from .firewall import behind_a_firewall
 from .jmxproxy import PORT as JMXPROXY_PORT
 from .lab import LOCK
 from .named import NAMED_PORT, LiteralKraftLab, NamedKraftLab, NamedLab, name_of
-from .prerequisites import missing
-from .private_network import DOMAIN, private_network
+from .private_network import DOMAIN, NAME_SERVER
 from .settings import SECURE_PORT
-from .ssh_files import SSH_PORT
+from .ssh_files import SSH_PORT, known_hosts_line
 from .zookeeper import CHROOT, PORT
 from .zookeeper import SECURE_PORT as ZOOKEEPER_TLS_PORT
 
@@ -34,18 +34,23 @@ ROLL = ("--no-confirm", "--check-interval=0.5", "--check-count=2", "--unhealthy-
 ENSEMBLE = f"zookeeper.{DOMAIN}"
 STOP = "service kafka stop"
 START = "service kafka start"
-
-
-@pytest.fixture
-def boot_named(tmp_path, lab_cache):
-    """Return a factory for a lab in a network of its own."""
-    if os.geteuid() != 0:
-        pytest.skip("network namespaces need root")
-    if problem := missing("networks"):
-        pytest.skip(problem)
-    lab_cache.end()
-    with private_network(tmp_path) as network, ExitStack() as labs:
-        yield lambda lab_class, **options: labs.enter_context(lab_class(network, **options))
+# The logins of one run, in a process that can have its own resolv.conf.
+LOG_IN_SIX_TIMES = """
+import os, sys, time
+from kafka_rolling_restart.cli import arguments, setup
+from kafka_rolling_restart.errors import SshError
+from kafka_rolling_restart.model.broker import Broker
+options = arguments.parse(["--cluster-type=lab", "--ssh-timeout=3"])
+broker = Broker(1, sys.argv[1])
+host = setup.host_factory(options, os.environ, None, print).shells({1: broker}, [broker])[1]
+for _ in range(6):
+    try:
+        host.connect().close()
+        print("logged in", flush=True)
+    except SshError:
+        print("failed", flush=True)
+    time.sleep(1.1)
+"""
 
 
 def slow_down_look_ups(lab):
@@ -104,6 +109,58 @@ def test_new_address_of_a_stopped_broker_is_used_despite_a_slow_name_server(boot
 
     assert_complete_roll(lab, result, [2])
     assert len(host.call_times(START)) == 2
+
+
+def test_rotation_of_the_name_server_gets_past_an_address_that_never_answers(boot_named):
+    """The bootstrap name and the bastion's name have the same three addresses."""
+    lab = boot_named(NamedKraftLab, combined=True)
+    name = f"gateway.{DOMAIN}"
+    host = lab.hosts[0]
+    useless, *working = (f"127.1.0.{number}" for number in (1, 2, 3))
+    for address in working:
+        lab.network.add_alias(address, host.address)
+    config = lab.home / ".ssh/config"
+    jump = f"Host kafka*\n  ProxyJump {name}\n  HostName {host.address}\n"
+    config.write_text(jump + config.read_text())
+    keys = [known_hosts_line(known, host.sshd.host_key) for known in (name, host.address)]
+    config.with_name("known_hosts").write_text("".join(keys))
+    log_in = [*lab.launcher, sys.executable, "-c", LOG_IN_SIX_TIMES, name_of(host)]
+    wait = (f"--bootstrap-server={name}:{NAMED_PORT}", "--wait-healthy", *ROLL[1:3])
+    accepted = []
+
+    with (
+        listening(accepted.append, useless, NAMED_PORT),
+        listening(accepted.append, useless, SSH_PORT),
+    ):
+        lab.network.publish({name: [useless]})  # so that each run begins with that address
+        run = lab.launch(*wait, "--unhealthy-time-limit=60")
+        wait_for("the run has connected", lambda: accepted, STEP_TIMEOUT)
+        lab.network.publish({name: [useless, *working]})
+        health = run.finish(ROLL_TIMEOUT)
+        assert health.exit_code == 0, health.output
+
+        lab.network.publish({name: [useless]})
+        with subprocess.Popen(log_in, env=lab.env, stdout=subprocess.PIPE, text=True) as logins:
+            assert logins.stdout.readline() == "failed\n"
+            lab.network.publish({name: [useless, *working]})
+            assert logins.stdout.read().count("logged in") >= 2
+
+
+def test_roll_outlasts_a_name_server_whose_substitute_does_not_know_the_names(boot_named):
+    lab = boot_named(NamedKraftLab, combined=True)
+    lab.network.add_public_name_server()
+    host = lab.hosts[1]
+    host.service.hold = START
+    run = lab.launch(f"--bootstrap-server={lab.named_bootstrap}", *ROLL, "--broker-ids=2")
+    wait_for_call(host, START)
+
+    lab.network.silence(NAME_SERVER)
+    with pytest.raises(OSError, match="exit code 2"):  # by now, the run has had such answers too
+        lab.network.time_look_up(name_of(host))
+    time.sleep(3)
+    host.service.hold = None
+
+    assert_complete_roll(lab, run.finish(ROLL_TIMEOUT), [2])
 
 
 def test_one_name_for_the_ensemble_fails_over_between_its_addresses(boot_named):

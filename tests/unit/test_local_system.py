@@ -74,14 +74,6 @@ def test_macos_gets_its_own_socket_option(simulated_macos, monkeypatch):
     assert connection == [(socket.IPPROTO_TCP, tcp_rxt_conndroptime, 30)]
 
 
-@pytest.mark.parametrize(("platform", "is_outage"), [("darwin", True), ("linux", False)])
-def test_an_unknown_name_may_be_a_resolver_outage_only_on_macos(monkeypatch, platform, is_outage):
-    """macOS also reports an unknown name (EAI_NONAME) when no name server responds."""
-    monkeypatch.setattr(sys, "platform", platform)
-    error = socket.gaierror(socket.EAI_NONAME, "not known")
-    assert local_system.may_be_resolver_outage(error) == is_outage
-
-
 @pytest.mark.parametrize(
     ("soft", "hard", "expected"),
     [(256, resource.RLIM_INFINITY, [10240]), (256, 4096, [4096]), (100_000, 100_000, [])],

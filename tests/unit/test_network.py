@@ -5,6 +5,7 @@ import os
 import socket
 import threading
 import time
+from contextlib import suppress
 
 import pytest
 
@@ -87,7 +88,7 @@ def test_ipv4_comes_first(tcp, ipv4_outcome, ipv6_outcome, expected_attempts):
     assert CONNECTED.has_tcp_nodelay
 
 
-def test_address_that_last_worked_comes_first_also_for_a_new_port(tcp):
+def test_unreachable_address_comes_last_also_for_a_new_port(tcp):
     resolver = Resolver()
     resolver.connect(("kafka1", 22), timeout=1.0)
     tcp.outcomes = {IPV4_ADDRESS: TimeoutError(), IPV6_ADDRESS: CONNECTED}
@@ -99,6 +100,43 @@ def test_address_that_last_worked_comes_first_also_for_a_new_port(tcp):
         resolver.connect(("kafka1", port), timeout=1.0)
 
     assert tcp.attempts == [IPV6_ADDRESS, IPV6_ADDRESS, IPV4_ADDRESS]
+
+
+@pytest.mark.parametrize(
+    "earlier_outcomes",
+    [
+        pytest.param((CONNECTED, CONNECTED), id="the first address has accepted"),
+        pytest.param((REFUSED, CONNECTED), id="one broker was restarting"),
+        pytest.param((TimeoutError(), TimeoutError()), id="the network was down"),
+    ],
+)
+def test_order_of_the_name_server_is_kept(tcp, name_server, monkeypatch, earlier_outcomes):
+    monkeypatch.setattr(network, "FRESH_S", 0.0)
+    addresses = [IPV4_ADDRESS, NEW_ADDRESS]
+    name_server.records["kafka1"] = addresses
+    resolver = Resolver()
+    tcp.outcomes = dict(zip(addresses, earlier_outcomes, strict=True))
+    with suppress(TimeoutError):
+        resolver.connect(HOST, timeout=1.0)
+    tcp.outcomes = dict.fromkeys(addresses, CONNECTED)
+    tcp.attempts.clear()
+
+    for _ in range(2):
+        addresses.reverse()
+        resolver.connect(HOST, timeout=1.0)
+
+    assert tcp.attempts == [NEW_ADDRESS, IPV4_ADDRESS]
+
+
+def test_silent_address_stays_last_while_the_broker_is_stopped(tcp):
+    tcp.outcomes = {IPV4_ADDRESS: TimeoutError(), IPV6_ADDRESS: REFUSED}
+    resolver = Resolver()
+
+    for _ in range(3):
+        with pytest.raises(OSError, match="did not respond"):
+            resolver.connect(HOST, timeout=1.0)
+
+    assert tcp.attempts[::2] == [IPV4_ADDRESS, IPV6_ADDRESS, IPV6_ADDRESS]
 
 
 def test_silent_address_gets_one_second_after_a_refusal(tcp):
@@ -165,17 +203,17 @@ def test_known_address_is_used_during_a_dns_outage(name_server, always_stale):
         Resolver().connect(HOST, timeout=0.05)
 
 
-def test_name_that_was_removed_loses_its_addresses_until_it_is_back(name_server, monkeypatch):
+def test_unknown_name_keeps_its_addresses_until_it_has_new_ones(name_server, tcp, monkeypatch):
     monkeypatch.setattr(network, "FRESH_S", 0.0)
     resolver = Resolver()
     resolver.connect(HOST, timeout=1.0)
 
     name_server.records.clear()
-    with pytest.raises(socket.gaierror):
-        resolver.connect(HOST, timeout=1.0)
-
+    resolver.connect(HOST, timeout=1.0)
     name_server.records["kafka1"] = [NEW_ADDRESS]
-    assert resolver.connect(HOST, timeout=1.0) == CONNECTED
+    resolver.connect(HOST, timeout=1.0)
+
+    assert tcp.attempts == [IPV4_ADDRESS, IPV4_ADDRESS, NEW_ADDRESS]
 
 
 def test_late_answer_is_kept_and_only_one_look_up_is_in_flight(name_server, tcp, always_stale):
