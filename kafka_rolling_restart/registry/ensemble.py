@@ -164,7 +164,7 @@ class Connection:
         client.handler.begin_round(len(client.hosts))
         random.shuffle(servers)
         # A firewall may drop one family, so the one that last worked comes first.
-        return sorted(servers, key=lambda server: (":" in server[1]) != client.handler.uses_ipv6)
+        return sorted(servers, key=lambda server: _is_ipv6(server[1]) != client.handler.uses_ipv6)
 
     def connect(self) -> None:
         """Connect with a new client, which reconnects by itself afterwards. Raises
@@ -477,7 +477,7 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
     ) -> socket.socket:
         # After a lost connection, kazoo continues with the rest of its list. The other family may
         # be silent, and would use up the session. In the next round, it comes last again.
-        if self._had_session and (":" in address[0]) != self.uses_ipv6:
+        if self._had_session and _is_ipv6(address[0]) != self.uses_ipv6:
             raise TimeoutError(errno.ETIMEDOUT, SILENT)
         was_silent = address == self._address and self._unanswered_since is not None
         self._unanswered_since = None
@@ -485,7 +485,10 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
             raise TimeoutError(errno.ETIMEDOUT, SILENT)
         connection = self._connect(address, timeout / self._servers)
         if self._tls is not None:
-            connection = self._tls.wrap(connection, hostname)
+            try:
+                connection = self._tls.wrap(connection, hostname)
+            except TimeoutError as error:  # as in `_connect_directly`
+                raise TimeoutError(errno.ETIMEDOUT, f"{SILENT} to the TLS handshake") from error
         self._address = address
         self._socket = connection
         return connection
@@ -498,7 +501,7 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
         Any data ends the silence, so a server that is only slow is kept."""
         is_main_loop = len(readers) == 2
         if is_main_loop:
-            self.uses_ipv6 = ":" in self._address[0]
+            self.uses_ipv6 = _is_ipv6(self._address[0])
             self._had_session = True
         if not is_main_loop or self._servers == 1:
             return super().select(readers, writers, errors, timeout)
@@ -513,6 +516,10 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
         elif self._clock.now() - self._unanswered_since >= MAX_SILENCE_S:
             raise ConnectionDropped(SILENT)
         return ready
+
+
+def _is_ipv6(address: str) -> bool:
+    return ":" in address
 
 
 def _end(client: Any) -> None:

@@ -35,6 +35,7 @@ from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.registry.zookeeper import LOGIN_S, ZooKeeper, host_of
 from kafka_rolling_restart.settings.access import DIGEST, SASL, KafkaAccess, Login, ZooKeeperAccess
 from kafka_rolling_restart.settings.secret import Secret
+from kafka_rolling_restart.settings.tls import load_tls
 from tests.simulation.clock import WorldClock
 from tests.simulation.zookeeper import RESPONSE_TIME_S, Ensemble, SimulatedConnection
 from tests.support.fakes.sockets import Relay, listening
@@ -617,6 +618,19 @@ def test_look_up_that_hangs_is_named_as_the_cause(name_server, monkeypatch):
 
     with pytest.raises(RegistryUnavailable, match="zk1: cannot resolve"), closing(connection):
         connection.connect()
+
+
+def test_tls_handshake_that_times_out_is_named_as_the_cause():
+    access = ZooKeeperAccess(tls=load_tls("--zookeeper", None, None, None))
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        port = silent.getsockname()[1]
+        connection = Connection(f"127.0.0.1:{port}", 0.3, access, THREADS)
+        connection.client._session_timeout = 100  # ms
+
+        with pytest.raises(RegistryUnavailable) as raised, closing(connection):
+            connection.connect()
+
+    assert f"{port}: no response to the TLS handshake" in str(raised.value)
 
 
 def test_each_address_of_a_name_is_reported(name_server):
