@@ -51,9 +51,10 @@ class Instruction:
     place: Place = field(default=Place.AFTER_START, compare=False)
     # the brokers that it stops or starts, or whose stop it prepares
     broker_ids: tuple[int, ...] = field(default=(), compare=False)
-    # Its text among the steps of other incidents, which no condition of this one may cover. None
-    # keeps the text, and "" leaves the step out.
-    combined_text: str | None = field(default=None, compare=False)
+    # Its text among the steps of other incidents, if that differs. No condition of this incident
+    # may cover those steps.
+    combined_text: str = field(default="", compare=False)
+    is_left_out_if_combined: bool = field(default=False, compare=False)
     is_command_below: bool = field(default=False, compare=False)  # the text says "command below"
 
     def on_condition(self, condition: str) -> "Instruction":

@@ -78,7 +78,7 @@ def _with_own_conditions(steps: Steps) -> Steps:
     return [
         replace(step, text=step.combined_text or step.text)
         for step in steps
-        if step.combined_text != ""
+        if not step.is_left_out_if_combined
     ]
 
 

@@ -23,7 +23,6 @@ from kafka_rolling_restart.model.broker import HOST, UNKNOWN_CONTROLLER, Broker
 from kafka_rolling_restart.model.cluster_state import ClusterState, Quorum
 from kafka_rolling_restart.model.membership import ListenerStatus, Membership, Presence
 from kafka_rolling_restart.model.verdict import Problem
-from kafka_rolling_restart.network import Resolver
 from kafka_rolling_restart.registry.base import (
     Address,
     OffsetSource,
@@ -94,7 +93,7 @@ class Kraft(Brokers):
     def connect(self) -> None:
         """Find a server that answers. Raises `RegistryUnavailable` if none does, and `Refused` for
         a cluster on ZooKeeper, or of Redpanda."""
-        self.client.look_up(self.servers, Resolver.look_up_any)
+        self.client.look_up_any(self.servers)
         nodes = first_response(self.servers, self.client.cluster, self.timeout, self.clock)
         self._cluster_id = nodes.cluster_id
         if nodes.cluster_id.startswith("redpanda."):  # so that clients recognise it
@@ -461,7 +460,7 @@ class Kraft(Brokers):
         ports = dict(quorum.ports)
         hosts = [(voter, host) for voter, host in quorum.hosts if voter in quorum.voter_ids]
         self._voters = {voter: (host, ports.get(voter, 0)) for voter, host in hosts}
-        self.client.look_up(self._voters.values(), Resolver.begin)  # their first ping waits
+        self.client.begin_look_up(self._voters.values())  # their first ping waits
         return quorum
 
     def _missing_voters(self) -> str:

@@ -154,8 +154,9 @@ class SimulatedKafkaClient(StrictAttributes, KafkaClient):
         self.round_trip_s = self._load.round_trip_s
         self.throttled: dict[str, tuple[str, ...]] = {}  # the settings of each throttled topic
 
-    def look_up(self, addresses, method=None):
+    def _names_to_resolve(self, addresses):
         """Simulated names must not reach a real name server."""
+        return []
 
     @contextmanager
     def open(self, address: Address, timeout: float, trips: int = 1) -> Iterator[Server]:

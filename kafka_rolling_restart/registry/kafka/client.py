@@ -153,15 +153,20 @@ class KafkaClient:
         """Close the idle connections. Later requests still work, each on a new connection."""
         self._pool.close()
 
-    def look_up(
-        self,
-        addresses: Iterable[Address],
-        method: Callable[[Resolver, Iterable[str]], None] = Resolver.look_up,
-    ) -> None:
-        """Look up the hosts of these addresses ahead of their requests, with a ``method`` of the
-        resolver, which decides how long to wait."""
-        if self._is_direct:
-            method(self._resolver, [host for host, _port in addresses])
+    def look_up(self, addresses: Iterable[Address]) -> None:
+        """Look up the hosts of these addresses ahead of their requests."""
+        self._resolver.look_up(self._names_to_resolve(addresses))
+
+    def look_up_any(self, servers: Iterable[Address]) -> None:
+        """Like `look_up`, for servers of which one is enough."""
+        self._resolver.look_up_any(self._names_to_resolve(servers))
+
+    def begin_look_up(self, addresses: Iterable[Address]) -> None:
+        """Like `look_up`, without waiting."""
+        self._resolver.begin(self._names_to_resolve(addresses))
+
+    def _names_to_resolve(self, addresses: Iterable[Address]) -> list[str]:
+        return [host for host, _port in addresses] if self._is_direct else []
 
     @contextmanager
     def open(self, address: Address, timeout: float) -> Iterator[Session]:

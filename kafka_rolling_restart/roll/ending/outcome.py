@@ -223,7 +223,7 @@ def _down(
     for broker in brokers:
         host = hosts[broker.id]
         fate = final.fates[broker]
-        text = _for(str(broker), advice or _advice_without_details(fate))
+        text = _addressed_to(str(broker), advice or _advice_without_details(fate))
         below = Instruction(text, _command(host, fate), is_command_below=True)
         if fate is Fate.START_FAILED:
             steps += [replace(below, place=Place.FIX), start_after_failure(broker, host)]
@@ -234,7 +234,7 @@ def _down(
             steps.append(replace(below, place=Place.START, broker_ids=(broker.id,)))
     subject = names(brokers) or "another Kafka node"
     if not brokers:
-        text = _for(subject, advice or "Follow the advice in the run's last message")
+        text = _addressed_to(subject, advice or "Follow the advice in the run's last message")
         steps.append(Instruction(text, place=Place.START))
     ids = tuple(broker.id for broker in brokers)
     return Incident(Kind.DOWN, code, summary or f"{subject} may be DOWN", ids, tuple(steps))
@@ -255,7 +255,7 @@ def _advice_without_details(fate: Fate) -> str:
     return CHECK_STATUS if ADVICE[fate].shows_status else FIX_AND_START
 
 
-def _for(subject: str, advice: str) -> str:
+def _addressed_to(subject: str, advice: str) -> str:
     return f"For {subject}: {advice[0].lower()}{advice[1:]}"
 
 

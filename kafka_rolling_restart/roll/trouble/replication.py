@@ -179,7 +179,7 @@ def _unless_it_passes(isolation: Incident) -> Incident:
     """Make the steps conditional. The last one starts the broker, whatever has stopped it."""
     duration = f"out of the ISR for more than {ISOLATION_WARNING_S:g} s"
     wait = Instruction(
-        f"Follow the next steps only if the replicas stay {duration}", combined_text=""
+        f"Follow the next steps only if the replicas stay {duration}", is_left_out_if_combined=True
     )
     condition = f"If the followers of {some_brokers(isolation.broker_ids)} have been {duration}"
     *steps, start = isolation.steps
