@@ -183,6 +183,8 @@ class Commands:
         """
         if self._host.start_ends_node or self.is_final:
             return False
+        if self.is_start_running():  # an earlier call has sent it
+            return True
         self._events.say(
             "sending the start command to bring back the node that was stopped by mistake"
         )

@@ -1855,3 +1855,15 @@ def test_no_broker_is_stopped_if_heartbeats_cannot_be_sent() -> None:
 
     assert not run.world.stops
     assert "[no-more-threads]" in run.world.output
+
+
+def test_wrong_stop_is_not_undone_by_a_second_start_while_the_first_hangs() -> None:
+    """Both the stop and the batch notice that the stop command has stopped a neighbour."""
+    broker = BrokerBehaviour(
+        stop=CommandBehaviour(effect_after_s=45.0, stops_nodes=OTHER_NODE),
+        start_attempts=(CommandBehaviour(kills_after_s=290.0),),
+    )
+    controller = BrokerBehaviour(process_search_s=0.3)
+    schedule = kraft_schedule(brokers=(broker,), controllers=(controller,), nodes_on_first_host=3)
+
+    assert_invariants(SimulatedRun(schedule))
