@@ -105,6 +105,8 @@ class HostCommand:
     """Its result, which is an `SshError` if the command was not seen to exit."""
     still_runs: Callable[[], bool]
     """Queries the host whether the command is still running. Raises `SshError`."""
+    name: str = ""
+    """The unique name of its process on the host."""
 
     @property
     def ended(self) -> bool:

@@ -17,18 +17,14 @@ from kafka_rolling_restart.hosts.facts import (
 )
 from kafka_rolling_restart.hosts.guard import Guard
 from kafka_rolling_restart.hosts.node import REBOOT, HostedNode
+from kafka_rolling_restart.hosts.task_result import detached, read_result, remove_result
 from kafka_rolling_restart.hosts.unit import (
     unit_and_verb,
 )
 from kafka_rolling_restart.model.broker import CommandResult, Jvm
-from kafka_rolling_restart.text import quoted
+from kafka_rolling_restart.text import masked, quoted
 
 CONNECTIONS = 2  # one for the stop command, one for the queries meanwhile and for the start
-# The output of a task goes to a file: a task that writes to a broken connection would be killed.
-RUN_DETACHED = (
-    "trap '' HUP; f=$(mktemp) || exit; {{ {}; }} > \"$f\" 2>&1; s=$?; trap '' PIPE; "
-    'tail -c 60000 "$f"; rm -f "$f"; exit $s'
-)
 # A stop command relies on a check right before it. If the network, a slow login shell or sudo
 # delays the command by more than this, it is not run: another broker may be down by then.
 STOP_WITHIN_S = 10.0
@@ -118,34 +114,45 @@ class Control:
 
     def run_while_stopped(self, option: str, limit: float) -> CommandResult:
         """Run the command of this option, which may take ``limit`` s. If the connection breaks,
-        still wait for the command to exit, because an upgrade must be complete before the start.
-        Raises `SshError` if its exit code was not seen."""
+        wait for the command to exit, and read its result from the host. It is never run twice.
+        Raises `SshError` if its exit code is unknown."""
         if option == REBOOT:
             return self._reboot(limit)
-        until = self._clock.now() + limit
-        command = self._send("task", self._node.while_stopped[option], limit)
+        began = self._clock.now()
+        line = self._node.while_stopped[option]
+        command = self._send("task", line, limit, keeps_result=True)
         self._clock.wait([command.run])
         try:
-            return command.result()
+            result = command.result()
         except SshError as error:
             if not error.sent:
                 raise
-            if self._wait_for_exit(command, until):
-                advice = "the command has since exited: check the host to see whether it succeeded"
-            else:
-                advice = "check whether the command is still running on the host"
-            raise SshError(f"{error}; {advice}", sent=True, code=error.code) from error
+            shown = masked(self._privileges.privileged(line))
+            result = self._recover_result(command, shown, error, began=began, until=began + limit)
+        remove_result(self._queries, command.name)
+        return result
 
-    def _wait_for_exit(self, command: HostCommand, until: float) -> bool:
-        """Poll a command whose connection has broken. Return whether it was seen to exit."""
+    def _recover_result(
+        self, command: HostCommand, shown: str, loss: SshError, began: float, until: float
+    ) -> CommandResult:
+        """Poll a command whose end was not seen, and return its result once it has exited. If there
+        is none, raise the ``loss`` with what to do."""
+        advice = "check whether the command is still running on the host"
         responded_at = self._clock.now()
         while self._clock.now() < min(until, responded_at + HOST_IS_LOST_S):
             with suppress(SshError):
                 if not command.still_runs():
-                    return True
+                    advice = (
+                        "the command has since exited: check the host to see whether it succeeded"
+                    )
+                    seconds = self._clock.now() - began
+                    if result := read_result(self._queries, command.name, shown, seconds):
+                        return result
+                    remove_result(self._queries, command.name)
+                    break
                 responded_at = self._clock.now()
             self._clock.sleep(POLL_INTERVAL_S)
-        return False
+        raise SshError(f"{loss}; {advice}", sent=True, code=loss.code) from loss
 
     def _reboot(self, limit: float) -> CommandResult:
         """Reboot the host, and wait until it is up again."""
@@ -185,12 +192,14 @@ class Control:
         limit: float,
         may_log_in: bool = True,
         find_blocker: FindBlocker = no_blocker,
+        keeps_result: bool = False,
     ) -> HostCommand:
-        """Send a command in the background. ``verb`` is `stop`, `start` or `task`."""
+        """Send a command in the background. ``verb`` is `stop`, `start` or `task`. With
+        ``keeps_result``, a task leaves its result on the host."""
         # `_still_runs` finds the command's process on the host by this name
         name = f"kafka-rolling-restart-{verb}-{self._node.key}-{secrets.token_hex(8)}"
         shown = self._privileges.privileged(command)
-        line = self._command_line(verb, command, name)
+        line = self._command_line(verb, command, name, keeps_result)
         secret = self._privileges.password_for(command)
         is_sent = threading.Event()
 
@@ -225,16 +234,16 @@ class Control:
             return result
 
         if verb == "start":
-            return HostCommand(self._clock.in_background(run), still_runs)
+            return HostCommand(self._clock.in_background(run), still_runs, name)
         try:  # without a thread of its own, a stop that hangs would hold up the start
-            return HostCommand(self._clock.start_thread(run), still_runs)
+            return HostCommand(self._clock.start_thread(run), still_runs, name)
         except RuntimeError as error:
             unsent: Future[CommandResult] = Future()
             reason = SshError(f"`{shown}` was not sent: {error}", code="no-more-threads")
             unsent.set_exception(reason)
-            return HostCommand(unsent, still_runs)
+            return HostCommand(unsent, still_runs, name)
 
-    def _command_line(self, verb: str, command: str, name: str) -> str:
+    def _command_line(self, verb: str, command: str, name: str, keeps_result: bool) -> str:
         """Return the line that runs a command on the host, in a process with this name."""
         # the name comes first, because an old kernel shows only the beginning of a command line
         script = f": {name}; "
@@ -245,7 +254,7 @@ class Control:
             script += IF_LATE.format(latest_uptime, name)
         line = self._privileges.line_of(command)
         if verb == "task":
-            script += RUN_DETACHED.format(line)
+            script += detached(line, name if keeps_result else "")
         else:
             script += f"{line}; exit $?"
         return shlex.join(["sh", "-c", script])

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 # read at once: an upgrade of this package may replace it while a broker is down
 SCRIPT = files(__package__).joinpath("look.sh").read_text(encoding="utf-8")
 CONTAINERS = files(__package__).joinpath("containers.sh").read_text(encoding="utf-8")
+TASK_RESULT = files(__package__).joinpath("task_result.sh").read_text(encoding="utf-8")
 _START_CHECK = files(__package__).joinpath("start_check")
 CONFIGURATION = "".join(
     _START_CHECK.joinpath(name).read_text(encoding="utf-8")
@@ -54,8 +55,10 @@ MORE_SCRIPTS = {
     "container_unit": CONTAINERS,
     "configuration": JAR + CONFIGURATION,
     "launch": CONFIGURATION,
+    "remove_task_result": TASK_RESULT,
     "served": JAR + CONFIGURATION,
     "stopped_configuration": JAR + CONFIGURATION,
+    "task_result": TASK_RESULT,
 }
 UPTIME = re.compile(r"^uptime (\d+)", re.MULTILINE)
 QUERY_TIMEOUT_S = 10.0  # for quick commands, such as `id`, `sudo -l` and most queries

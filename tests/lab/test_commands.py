@@ -65,6 +65,7 @@ def test_start_waits_for_an_upgrade_command_whose_connection_was_lost(
     start_marker = tmp_path / "begun"
     finish_time_file = tmp_path / "ended"
     upgrade = f"touch {start_marker}; sleep 8; date +%s.%N > {finish_time_file}"
+    upgrade += "; echo broken; exit 7"
     run = kraft_lab.launch(*QUICK_CHECKS, "--while-stopped", upgrade)
     wait_for("the upgrade has begun", start_marker.exists, STEP_TIMEOUT)
     host.sshd.drop_connections()
@@ -73,7 +74,7 @@ def test_start_waits_for_an_upgrade_command_whose_connection_was_lost(
 
     assert result.exit_code == ExitCode.ENDED_EARLY, result.output
     assert result.code == "task-failed", result.output
-    assert "the connection was lost" in result.last_message
+    assert "exited with code 7, and printed: broken" in result.last_message
     upgrade_finished_at = float(finish_time_file.read_text())
     assert upgrade_finished_at < host.call_times(START)[0]
     assert kraft_lab.observer.restarted() == [1]

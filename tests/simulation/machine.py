@@ -255,6 +255,14 @@ class Machine(StrictAttributes):
         else:
             yield "found 1"  # pgrep found no match
 
+    def _task_result(self, _server: Server, name: str) -> Iterator[str]:
+        for program in self.programs:
+            if program.name == name and program.ends_at <= self._clock.time:
+                yield from (f"output {program.answer}", f"status {program.status}")
+
+    def _remove_task_result(self, _server: Server, _name: str) -> Iterator[str]:
+        yield from ()
+
     def _now(self, server: Server) -> Iterator[str]:
         host_time = self._clock.time + server.behaviour.clock_jump_s * (len(server.jvms) - 1)
         yield f"clock {host_time:.9f}"

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import subprocess
 import threading
 import time
@@ -703,7 +704,8 @@ def test_root_command_runs_in_the_login_shell_and_keeps_its_exit_code() -> None:
     assert completed.returncode == 7
 
 
-def test_multiline_task_as_root_aborts_at_the_first_failing_line() -> None:
+def test_multiline_task_as_root_aborts_at_the_first_failing_line(monkeypatch, tmp_path) -> None:
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
     shell = FakeShell()
     host = Host(
         shell,
@@ -714,6 +716,7 @@ def test_multiline_task_as_root_aborts_at_the_first_failing_line() -> None:
     host.preflight(jvm=None)
     host.run_while_stopped("--while-stopped", limit=10)
     completed = subprocess.run(["sh", "-c", shell.sent[-1]], capture_output=True, check=False)
+    shutil.rmtree(*tmp_path.iterdir())  # its result
 
     assert completed.stdout == b""
     assert completed.returncode == 1
