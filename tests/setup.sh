@@ -32,6 +32,7 @@ networks nft            nftables
 networks ip             iproute2
 networks unshare        util-linux
 networks mount          mount
+networks nsenter        util-linux
 kerberos krb5kdc        krb5-kdc
 kerberos kadmin.local   krb5-admin-server
 kerberos kinit          krb5-user

@@ -125,10 +125,13 @@ def _late(
     asked_at: float, now: float, limit: float | None, source: MetricsSource
 ) -> MetricsReading:
     """Return the reading of a source that has timed out."""
+    reason = f"timed out reading its metrics after {limit or 0:g} s (--metrics-timeout)"
+    if not source.shows_metrics:
+        reason = f"no response within {now - asked_at:.0f} s"
     return MetricsReading(
         asked_at,
         now,
-        reason=f"timed out reading its metrics after {limit or 0:g} s (--metrics-timeout)",
+        reason=reason,
         shows_process=source.shows_process,
         shows_metrics=source.shows_metrics,
     )

@@ -140,6 +140,11 @@ class Host:
     def sees_process(self) -> bool:
         return self._node.profile.sees_process
 
+    @property
+    def login_refusal(self) -> str:
+        """Why the host has refused the latest login, or "" if it has not."""
+        return self._node.shell.login_refusal
+
     def path_on_host(self, directory: str) -> str:
         """Return where a directory of the node is, or "" if only its container has it."""
         return next(iter(self._node.container.host_paths([directory])), "")

@@ -151,9 +151,7 @@ class BrokerRestart:
         if is_stop_over and is_gone(evidence):
             self.commands.was_gone_after_stop = True
         last = self.status.evidence
-        if evidence.process_check_error and not (last and last.process_check_error):
-            text = f"its process could not be checked: {evidence.process_check_error}"
-            self.events.warn(text, code="process-check-failed", then="; retrying")
+        self._report_failed_check(evidence, last)
         self.failures.note_restarts(evidence)
         if evidence.reading.jvm is not None and is_new(evidence.reading, self.before):
             self._new_jvms.add(evidence.reading.jvm.life)
@@ -168,6 +166,14 @@ class BrokerRestart:
             self.events.recovers(logs)
         self.deadline.wait_for_logs(logs)
         return evidence
+
+    def _report_failed_check(self, evidence: RestartEvidence, last: RestartEvidence | None) -> None:
+        if evidence.is_cut_off and not (last and last.is_cut_off):
+            text = f"its state is unknown: {evidence}. {messages.CHECK_OUR_NETWORK}"
+            self.events.warn(text, code="process-check-failed", then="; retrying")
+        elif evidence.process_check_error and not (last and last.process_check_error):
+            text = f"its process could not be checked: {evidence.process_check_error}"
+            self.events.warn(text, code="process-check-failed", then="; retrying")
 
     def _with_recovery(self, evidence: RestartEvidence) -> RestartEvidence:
         """Add the log recovery progress of a new process, in logs or in segments, where its metrics

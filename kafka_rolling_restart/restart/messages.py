@@ -22,6 +22,7 @@ CORRECT_LISTENERS = (
     "wait: once the broker leads partitions, writes may time out. First correct the listeners in "
     "its properties file, and in those of the remaining brokers"
 )
+CHECK_OUR_NETWORK = "Check this machine's network first, such as its VPN"
 
 
 @dataclass(frozen=True)
@@ -233,6 +234,11 @@ def _what_to_do(context: FailureContext, start: Command) -> str:
     """Return what to do about a node that is down. The command below starts it; if the start
     command itself has just failed, the command below shows why."""
     evidence = context.evidence
+    if evidence.is_cut_off:
+        return (
+            f"{CHECK_OUR_NETWORK}. Then check the host, and run the command below only if the "
+            f"{context.broker.kind} is not running"
+        )
     if evidence.registry.is_present and start.not_sent:
         return (
             "It is in the cluster, so its host has probably started it. Fix SSH, then check "

@@ -1,4 +1,5 @@
-"""Labs in a `PrivateNetwork`, whose brokers advertise host names, or have only IPv6 addresses."""
+"""Labs in a `PrivateNetwork`, whose brokers advertise host names, have only IPv6 addresses, or
+are behind a VPN."""
 
 from .host import Host
 from .kraft import KraftLab
@@ -6,6 +7,7 @@ from .lab import Lab
 from .private_network import DOMAIN, PrivateNetwork, add_ipv6_address
 from .settings import SECURE_PORT, Settings
 from .subnet import Subnet
+from .vpn import RoutedSubnet
 
 NAMED_PORT = 9095
 
@@ -84,3 +86,9 @@ class NamedKraftLab(Named, KraftLab):
 
 class LiteralKraftLab(InPrivateNetwork, KraftLab):
     pass
+
+
+class RoutedKraftLab(InPrivateNetwork, KraftLab):
+    def _claim_subnet(self) -> Subnet:
+        subnet = super()._claim_subnet()
+        return RoutedSubnet(subnet.number, subnet.lock)

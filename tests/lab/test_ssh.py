@@ -16,7 +16,9 @@ import pytest
 from kafka_rolling_restart.errors import SshError, UsageError
 from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.hosts.ssh.config import SshOptions
+from kafka_rolling_restart.hosts.ssh.tunnel import Tunnel
 
+from .daemon import LabError
 from .host_scripts.process import wait_until
 from .prerequisites import program
 from .ssh_files import FD_PASS_SCRIPT, KEY, RELAY_SCRIPT, SSH_PORT, known_hosts_line, make_key
@@ -515,3 +517,48 @@ def test_server_that_requires_two_keys_is_reported_as_accepting_one(tmp_path: Pa
         harness.reset(1)
         with pytest.raises(SshError, match=f"it accepted .*{KEY}, but .* allows publickey"):
             harness.run("n1")
+
+
+def test_result_of_a_command_outlasts_the_channel_timeout_of_sshd(tmp_path: Path) -> None:
+    with SshHarness(tmp_path) as harness:
+        try:
+            harness.sshd(1, ChannelTimeout="session:*=1s")
+        except LabError:
+            pytest.skip("ChannelTimeout needs OpenSSH 9.2")
+        harness.reset(1)
+        command = {"--after-start": "sleep 4; echo broken; exit 7"}
+        with closing(Host(harness.host("n1"), "stop", "start", while_stopped=command)) as host:
+            host._node.privileges.is_root = True  # needs no sudo
+            result = host.run_while_stopped("--after-start", limit=30)
+
+    assert (result.status, result.answer) == (7, "broken")
+    assert result.seconds > 5  # it was found by the second poll
+
+
+@pytest.mark.parametrize(
+    ("settings", "client_settings", "algorithm"),
+    [
+        pytest.param({"Compression": "no"}, "", "none", id="server without compression"),
+        pytest.param({}, "Host n1\n  ProxyJump n2", "zlib@openssh.com", id="jump host"),
+        pytest.param({"RekeyLimit": "16K"}, "", "zlib@openssh.com", id="server's key exchanges"),
+    ],
+)
+def test_commands_are_compressed_if_the_server_allows_it(
+    tmp_path: Path, settings: dict[str, str], client_settings: str, algorithm: str
+) -> None:
+    text = os.urandom(25_000).hex()
+    with SshHarness(tmp_path) as harness:
+        harness.sshd(1, **settings)
+        harness.reset(1, 2)
+        harness.configure(client_settings)
+        with closing(harness.host("n1").connect()) as session:
+            for _ in range(3):
+                assert session.run("cat", limit=10, script=text).answer == text
+            session.transport.renegotiate_keys()
+            assert session.run("cat", limit=10, script=text).answer == text
+            assert session.transport.local_compression == algorithm
+
+
+def test_tunnel_is_not_compressed(harness: SshHarness) -> None:
+    with closing(Tunnel(harness.host("n1")).log_in().result(10)) as session:
+        assert session.transport.remote_compression == "none"

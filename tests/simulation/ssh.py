@@ -31,7 +31,7 @@ class SimulatedSshHost(StrictAttributes, SshHost):
         self._machine = machine
         self._server = server
 
-    def connect(self) -> Any:
+    def connect(self, compresses: bool = True) -> Any:
         if self._machine.is_down:
             self._clock.sleep(REQUEST_TIMEOUT_S if self._machine.is_slow else 0.0)
             if self._machine.is_down:

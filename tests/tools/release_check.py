@@ -87,11 +87,12 @@ lab/test_versions.py::test_kafka_3_9_is_upgraded_to_4[combined:True-version:3.9]
 lab/test_containers.py::test_containers_are_restarted_one_at_a_time_with_controlled_shutdowns
 # The default job behind a slow name server
 lab/test_networks.py::test_slow_name_server_changes_nothing_with_zookeeper_and_jmxproxy
+# A VPN that reconnects, which also breaks every SSH connection
+lab/test_vpn.py::test_roll_continues_after_the_vpn_has_reconnected_during_a_command
 # Cells of the fault matrices
 lab/test_matrix.py::test_fault_has_the_expected_outcome_with_zookeeper[second-signal-post-stop]
 lab/test_matrix.py::test_fault_has_the_expected_outcome_with_zookeeper[metrics-stale-between]
 lab/test_matrix.py::test_fault_has_the_expected_outcome_with_zookeeper[zookeeper-10s-start]
-lab/test_matrix.py::test_fault_has_the_expected_outcome_with_zookeeper[ssh-cut-stop]
 lab/test_matrix.py::test_fault_has_the_expected_outcome_with_zookeeper[jvm-exits-start]
 lab/test_matrix.py::test_fault_has_the_expected_outcome_with_kraft[other-killed-pre-stop]
 lab/test_matrix.py::test_fault_has_the_expected_outcome_with_kraft[quorum-10s-post-stop]

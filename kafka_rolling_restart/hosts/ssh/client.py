@@ -16,6 +16,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import FindBlocker, SshError, no_blocker
 from kafka_rolling_restart.hosts.ssh.config import Target
 from kafka_rolling_restart.hosts.ssh.connect import Access, Connecting, Links, failure_reason
+from kafka_rolling_restart.incident import as_sentences
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.parallel import CallTimedOut
 from kafka_rolling_restart.settings.secret import Secret
@@ -61,13 +62,24 @@ class SshHost:
         self._has_proven_key = False
         self._login_error: SshError | None = None
         self._login_failed_at = 0.0
+        self.login_refusal = ""  # why the host has refused the latest login, if it has
 
     def typed(self, terminal: bool = False) -> str:
         return self._target.typed(terminal)
 
-    def connect(self) -> "SshSession":
-        """Log in. Raises `SshError` with what to do next."""
-        login = Connecting(self._target, self._access)
+    def connect(self, compresses: bool = True) -> "SshSession":
+        """Log in. Raises `SshError` with what to do next. Compression makes the queries fit through
+        a thin link, because each of them uploads a script."""
+        try:
+            session = self._log_in(compresses)
+        except SshError as error:
+            self.login_refusal = str(error) if error.code == "login-refused" else ""
+            raise
+        self.login_refusal = ""
+        return session
+
+    def _log_in(self, compresses: bool) -> "SshSession":
+        login = Connecting(self._target, self._access, compresses)
         login.look_up()
         login.wait_for_turn()
         began = time.monotonic()
@@ -88,13 +100,13 @@ class SshHost:
         LOG.debug("%s: logged in after %.2f s", self._target, time.monotonic() - began)
         return session
 
-    def connect_unless_refused(self) -> "SshSession":
+    def connect_unless_refused(self, compresses: bool = True) -> "SshSession":
         """Log in, but not right after a login failed: firewalls count logins, and block whoever
         tries too often. Raises `SshError`."""
         if self._login_error and self._clock.now() - self._login_failed_at < self.cool_down_s:
             raise self._login_error
         try:
-            return self.connect()
+            return self.connect(compresses)
         except SshError as error:
             self._login_error, self._login_failed_at = error, self._clock.now()
             raise
@@ -233,10 +245,9 @@ class SshSession:
             self._first = self.transport.open_session(timeout=limit)
         except Exception as error:  # from paramiko or the socket, or an EOFError
             self.close()
-            raise SshError(
-                f"{self._where}: logged in, but {_no_session_reason(error, limit)}",
-                code="ssh-unreachable",
-            ) from error
+            reason = _no_session_reason(error, limit, "Check its PAM and systemd-logind")
+            text = f"{self._where}: logged in, but {reason}"
+            raise SshError(text, code="ssh-unreachable") from error
 
     def close(self) -> None:
         self._links.close()
@@ -291,7 +302,8 @@ class SshSession:
                 if blocker := find_blocker():
                     raise SshError(f"`{name}` was not sent: {blocker}", code="stop-not-sent")
                 sent = True
-                channel.exec_command(f"{PRINT_BEGIN}{command}")
+                with self.closed_after(OPEN_CHANNEL_TIMEOUT_S):
+                    channel.exec_command(f"{PRINT_BEGIN}{command}")
                 text = script if secret is None else f"{secret.reveal()}\n{script}"
                 # If the command exits without reading its input, its exit code explains more.
                 with suppress(OSError):
@@ -365,13 +377,11 @@ class RemoteProgram:
         self._session.close()
 
 
-def _no_session_reason(error: Exception, limit: float) -> str:
-    """Return why a host opened no session within ``limit`` s."""
+def _no_session_reason(error: Exception, limit: float, advice: str = "") -> str:
+    """Return why a host opened no session within ``limit`` s. ``advice`` is for a timeout."""
     if "Timeout opening" in str(error):  # as paramiko says it
-        return (
-            f"the host did not open a session within {limit:g} s. Check its PAM and systemd-logind"
-        )
-    return f"the host closed the connection: {failure_reason(error)}"
+        return as_sentences(f"the host did not open a session within {limit:g} s", advice)
+    return f"the connection timed out or was closed: {failure_reason(error)}"
 
 
 def _read_until_exit(channel: Any, deadline: float) -> tuple[int | None, str, str]:
@@ -403,10 +413,16 @@ def _read_until_exit(channel: Any, deadline: float) -> tuple[int | None, str, st
     status = channel.recv_exit_status() if exited_at is not None else None
     channel.close()
     if status == -1:
-        raise EOFError("closed by the host without an exit code")
+        raise EOFError(_no_exit_code_reason(channel))
     if status is None and _may_have_begun(stdout + stderr):
         return None, "", ""
     return status, *_own_output(stdout, stderr)
+
+
+def _no_exit_code_reason(channel: Any) -> str:
+    if channel.get_transport().is_active():
+        return "the host closed the session without an exit code"
+    return "it timed out or was closed"  # paramiko does not show which
 
 
 def _may_have_begun(output: bytes) -> bool:

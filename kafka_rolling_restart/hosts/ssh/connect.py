@@ -160,10 +160,14 @@ class Access:
 
 
 class Connecting:
-    """One connection attempt. Another thread may abort it by closing ``links``."""
+    """One connection attempt. Another thread may abort it by closing ``links``.
 
-    def __init__(self, target: Target, access: Access) -> None:
+    ``compresses`` applies only to the host itself, because its jump hosts carry encrypted data.
+    """
+
+    def __init__(self, target: Target, access: Access, compresses: bool = False) -> None:
         self._target = target
+        self._compresses = compresses
         self._access = access
         self._route = (*target.via, target)
         self.links = Links()
@@ -206,6 +210,7 @@ class Connecting:
             self._access.sleep(pause)
             transport = self.links.add(Transport(self._reach(target, jump_host)))
             transport.banner_timeout = math.inf  # the limit of `start_client` applies
+            transport.use_compression(self._compresses and target is self._target)
             try:
                 self._log_in(transport, target)
                 return transport

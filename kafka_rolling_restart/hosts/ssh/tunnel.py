@@ -87,7 +87,8 @@ class Tunnel:
             return self._login
 
     def _session(self) -> SshSession:
-        session = self._host.connect_unless_refused()
+        # Compression would slow down a large response, and take memory for each of many hosts.
+        session = self._host.connect_unless_refused(compresses=False)
         transport: Any = session.transport
         transport.logger = _ReasonLogger(transport.logger)
         # by default, paramiko wakes up ten times a second: too often with a thousand connections

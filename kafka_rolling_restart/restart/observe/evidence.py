@@ -105,6 +105,8 @@ class RestartEvidence:
     # The host shows a process of the node that began after the old one had exited.
     is_launched: bool = False
     process_check_error: str = ""  # why the host could not look for the process
+    # Neither the host nor the registry nor the node has responded, which suggests our own network.
+    is_cut_off: bool = False
 
     @property
     def answers(self) -> bool:
@@ -114,6 +116,8 @@ class RestartEvidence:
     def __str__(self) -> str:
         """Return a clause of each source, such as "fenced by the controller" (``registry/``), "it
         does not answer requests", and "its old process has exited" (``hosts/process.py``)."""
+        if self.is_cut_off:  # each source would blame its own server
+            return "this machine reaches neither its host nor the cluster"
         clauses = [
             self.registry.description,
             _describe_reading(self.reading),

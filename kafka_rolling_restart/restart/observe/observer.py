@@ -149,7 +149,17 @@ class Observer:
             unit=self.process.unit,
             is_launched=self.process.is_launched and process.is_absent,
             process_check_error=self.process.error,
+            is_cut_off=self._is_cut_off(registration, reading),
         )
+
+    def _is_cut_off(self, registration: Membership, reading: MetricsReading) -> bool:
+        is_host_silent = bool(self.process.error) and not self._host.login_refusal
+        is_node_silent = reading.jvm is None and reading.metrics is None and not reading.is_refused
+        if not (is_host_silent and is_node_silent):
+            return False
+        if registration.presence is not Presence.UNKNOWN:  # but that may be a minute ago by now
+            registration = self.registration()
+        return registration.presence is Presence.UNKNOWN
 
     def serves_without_process(self, evidence: RestartEvidence) -> bool:
         """Return whether the node is still serving although the process identified as its own has

@@ -75,7 +75,9 @@ def test_concurrent_refusals_are_not_treated_as_a_broken_ssh_connection() -> Non
     Paramiko reports the refusal to only one waiting thread, but all four must detect it.
     """
     transport: Any = RefusingTransport()
-    host: Any = SimpleNamespace(connect_unless_refused=lambda: SshSession(transport, Links(), "n1"))
+    host: Any = SimpleNamespace(
+        connect_unless_refused=lambda compresses: SshSession(transport, Links(), "n1")
+    )
     tunnel = Tunnel(host)
 
     def connect() -> None:
@@ -93,7 +95,7 @@ class FlakyLoginHost(SshHost):
         self.cool_down_s = cool_down_s
         self.logins = 0
 
-    def connect(self) -> Any:
+    def connect(self, compresses: bool = True) -> Any:
         self.logins += 1
         if self.logins == 1:
             raise SshError("the host hung up")
@@ -126,7 +128,7 @@ class FakeSshHost:
     def refusal(self) -> str:
         return self._refusal
 
-    def connect_unless_refused(self) -> SshSession:
+    def connect_unless_refused(self, compresses: bool = True) -> SshSession:
         if self._refusal:
             raise SshError(self._refusal, code="host-key-unknown")
         transport: Any = self.transport

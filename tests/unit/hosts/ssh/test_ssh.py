@@ -6,6 +6,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import Future, wait
 from contextlib import closing, contextmanager
+from types import SimpleNamespace
 from typing import Any
 
 import paramiko
@@ -52,7 +53,7 @@ class FakeHost(SshHost):
         self.slow_command_started = threading.Event()
         self.slow_command_may_exit = threading.Event()
 
-    def connect(self) -> Any:
+    def connect(self, compresses: bool = True) -> Any:
         self.logins += 1
         if self.refuses_login:
             raise SshError("Connection refused")
@@ -336,6 +337,9 @@ class FakeChannel:
     def close(self) -> None:
         pass
 
+    def get_transport(self) -> Any:
+        return SimpleNamespace(is_active=lambda: True)
+
 
 class EndlessOutputChannel(FakeChannel):
     """The command has exited, but a child process keeps the channel open and may keep printing."""
@@ -392,7 +396,7 @@ def make_session(transport: Any) -> SshSession:
         pytest.param(
             FakeTransport(can_open=False),
             False,
-            "`stop` was not sent: the host closed the",
+            "`stop` was not sent: the connection timed out or was closed",
             id="channel does not open",
         ),
         pytest.param(
@@ -401,7 +405,7 @@ def make_session(transport: Any) -> SshSession:
         pytest.param(
             FakeTransport(closes_channel=True),
             True,
-            "lost while `stop` was running",
+            "lost while `stop` was running: the host closed the session",
             id="host closes the channel",
         ),
         pytest.param(FakeTransport(), True, "`stop` did not finish within 0 s", id="timeout"),
@@ -564,7 +568,7 @@ def test_remote_program_responds_to_input_until_it_exits() -> None:
         program.say("resting")
 
         # A program cannot be launched at all if its channel does not open.
-        with pytest.raises(SshError, match="`guard` was not sent: the host closed") as raised:
+        with pytest.raises(SshError, match="`guard` was not sent: .* was closed") as raised:
             RemoteProgram(make_session(FakeTransport(can_open=False)), "guard", "")
     assert raised.value.code == "ssh-unreachable"
 
@@ -574,7 +578,7 @@ def test_command_on_an_already_closed_channel_is_reported_as_not_sent() -> None:
     session = make_session(FakeTransport())
     session.open_first(limit=1)
     session._first.closed = True
-    with pytest.raises(SshError, match="`start` was not sent: the host closed") as raised:
+    with pytest.raises(SshError, match="`start` was not sent: .* was closed") as raised:
         session.run("start", limit=1)
 
     assert not raised.value.sent

@@ -40,7 +40,7 @@ class FakeSshHost:
         self._name = name
         self.refuses_login = refuses_login
 
-    def connect_unless_refused(self) -> SshSession:
+    def connect_unless_refused(self, compresses: bool = True) -> SshSession:
         if self.refuses_login:
             raise SshError("Connection refused")
         transport: Any = self
@@ -152,12 +152,12 @@ class FlakySshHost(FakeSshHost):
         self.may_log_in.set()
         self.may_open_channel.set()
 
-    def connect_unless_refused(self) -> SshSession:
+    def connect_unless_refused(self, compresses: bool = True) -> SshSession:
         self.may_log_in.wait(timeout=10)
         self.logins = self.logins + 1
         self.is_closed = False
         self.error = None
-        return super().connect_unless_refused()
+        return super().connect_unless_refused(compresses)
 
     def is_active(self) -> bool:
         return not self.is_closed
