@@ -21,9 +21,10 @@ OTHER_SERVERS_S = 2.0  # once one name in a list of servers has resolved, the ti
 # How long a result is reused. One reading of metrics connects to its host several times.
 FRESH_S = 1.0
 MAX_LOOK_UPS = 128  # at a time; each needs a thread and a socket
-# The timeout for each further address once one has refused. The host is up, so the others are
-# probably behind a firewall, and every check of a stopped broker would wait for them.
+# The timeout for each further address that has not worked, once one has refused. The host is up, so
+# it is probably behind a firewall, and every check of a stopped broker would wait for it.
 AFTER_REFUSAL_S = 1.0
+LAST_FOR_S = 60.0  # how long an address that has worked comes last once it could not be reached
 # errors of this machine about an address that it cannot use: the host may be up
 UNUSABLE = (errno.ENETUNREACH, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
@@ -73,8 +74,10 @@ class _Name:
     expires_at: float = -math.inf  # of the result; never, while a look-up is in flight
     finished: threading.Event = field(default_factory=threading.Event)
     slow_until: float = -math.inf  # see `SLOW_FOR_S`
-    # The addresses that could not be reached: for each port, and under None for a new port.
-    unreachable: dict[int | None, frozenset[str]] = field(default_factory=dict)
+    # The addresses that could not be reached, and until when they come last: for each port, and
+    # under None for a new port.
+    unreachable: dict[int | None, Mapping[str, float]] = field(default_factory=dict)
+    accepted: set[tuple[str, int]] = field(default_factory=set)  # have ever accepted a connection
 
     @property
     def has_addresses(self) -> bool:
@@ -84,8 +87,9 @@ class _Name:
         """Wait for the look-up in flight, until ``timeout`` s after it began."""
         self.finished.wait(max(self.began_at + timeout - time.monotonic(), 0))
 
-    def unreachable_at(self, port: int) -> frozenset[str]:
-        return self.unreachable.get(port, self.unreachable.get(None, frozenset()))
+    def unreachable_at(self, port: int) -> dict[str, float]:
+        known = self.unreachable.get(port, self.unreachable.get(None, {}))
+        return {ip: until for ip, until in known.items() if until > time.monotonic()}
 
     def note_attempts(self, port: int, responded: Mapping[str, bool]) -> None:
         """Remember which addresses could not be reached while another one responded. If none did,
@@ -93,10 +97,17 @@ class _Name:
 
         A refusal is a response: it costs little, and ends when its broker is back.
         """
-        if any(responded.values()):
-            failed = {ip for ip in responded if not responded[ip]}
-            unreachable = self.unreachable_at(port).difference(responded).union(failed)
-            self.unreachable |= {port: unreachable, None: unreachable}
+        if not any(responded.values()):
+            return
+        unreachable = self.unreachable_at(port)
+        for ip, has_responded in responded.items():
+            if has_responded:
+                unreachable.pop(ip, None)
+            elif (ip, port) in self.accepted:
+                unreachable[ip] = time.monotonic() + LAST_FOR_S
+            else:  # probably behind a firewall
+                unreachable[ip] = math.inf
+        self.unreachable |= {port: unreachable, None: unreachable}
 
 
 class Resolver:
@@ -268,7 +279,8 @@ def _connect_to_any(
     errors: list[OSError] = []
     for index, ip in enumerate(addresses):
         share = max(until - time.monotonic(), 0.01) / (len(addresses) - index)
-        limit = min(share, AFTER_REFUSAL_S) if refusing else share
+        has_worked = (ip, port) in name.accepted and ip not in name.unreachable_at(port)
+        limit = min(share, AFTER_REFUSAL_S) if refusing and not has_worked else share
         try:
             connection = socket.create_connection((ip, port), limit)
         except TimeoutError:
@@ -279,6 +291,7 @@ def _connect_to_any(
                 refusing.append(ip)
             errors.append(error)
         else:
+            name.accepted.add((ip, port))
             name.note_attempts(port, responded | {ip: True})
             return connection
         responded[ip] = ip in refusing

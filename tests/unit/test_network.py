@@ -128,6 +128,33 @@ def test_order_of_the_name_server_is_kept(tcp, name_server, monkeypatch, earlier
     assert tcp.attempts == [NEW_ADDRESS, IPV4_ADDRESS]
 
 
+@pytest.mark.parametrize("has_worked", [True, False])
+def test_only_an_address_that_has_worked_regains_its_place(tcp, monkeypatch, has_worked):
+    resolver = Resolver()
+    if has_worked:
+        resolver.connect(HOST, timeout=1.0)
+    tcp.outcomes = {IPV4_ADDRESS: TimeoutError(), IPV6_ADDRESS: CONNECTED}
+    resolver.connect(HOST, timeout=1.0)
+    tcp.outcomes[IPV4_ADDRESS] = CONNECTED
+    resolver.connect(HOST, timeout=1.0)
+    later = time.monotonic() + 61
+    monkeypatch.setattr(time, "monotonic", lambda: later)
+
+    resolver.connect(HOST, timeout=1.0)
+
+    assert tcp.attempts[-2:] == [IPV6_ADDRESS, IPV4_ADDRESS if has_worked else IPV6_ADDRESS]
+
+
+def test_working_address_gets_the_whole_timeout_after_a_refusal(tcp):
+    tcp.outcomes = {IPV4_ADDRESS: REFUSED, IPV6_ADDRESS: CONNECTED}
+    resolver = Resolver()
+
+    for _ in range(2):
+        resolver.connect(HOST, timeout=30.0)
+
+    assert tcp.timeouts[-1] > 20
+
+
 def test_silent_address_stays_last_while_the_broker_is_stopped(tcp):
     tcp.outcomes = {IPV4_ADDRESS: TimeoutError(), IPV6_ADDRESS: REFUSED}
     resolver = Resolver()
