@@ -95,7 +95,9 @@ def main(argv: Sequence[str], parsed: argparse.Namespace | None = None) -> int:
     keyboard.listen(report, view, signals.request_end)
     outcome = _outcome(options, argv, report, signals)
     report.end(outcome)
+    signals.forget_late_signals()  # such as the second SIGHUP of a terminal that has closed
     report.close(commands=outcome.commands)
+    report.wait_for_page(is_cancelled=lambda: signals.signal_came_too_late)
     return outcome.status
 
 

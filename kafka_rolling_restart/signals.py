@@ -160,6 +160,9 @@ class Signals:
         """Ignore further signals, so that the last lines are complete."""
         self._is_ending = True
 
+    def forget_late_signals(self) -> None:
+        self.signal_came_too_late = False
+
     def _raise(self, number: int) -> None:
         raise Interrupted(number, signal.Signals(number).name)
 

@@ -1,7 +1,7 @@
 """Run the commands of --notify and --check-command on this machine.
 
 --notify gets JSON on stdin when the run begins and ends, during long waits, and after problems. An
-incident is sent at once, and again if the command has failed.
+incident is sent at once, and again if the command has failed, also at the end of the run.
 --check-command runs in every health check.
 """
 
@@ -32,6 +32,7 @@ from kafka_rolling_restart.text import describe, masked, masked_message, shorten
 MIN_PAUSE_S = 60.0  # between notifications of problems, which are collected in the meantime
 RESEND_AFTER_S = 30.0  # for the open incidents, after a call that has failed
 MAX_RESEND_AFTER_S = 600.0  # that pause doubles each time, because some receivers may be working
+END_PAUSES_S = (10.0, 20.0)  # before each retry of an `end` event that has an incident
 NOTIFY_TIMEOUT_S = 10.0  # for one call of the command
 LONG_STEP_S = 300.0  # a step that takes this long is reported
 MAX_LISTED = 20  # warnings, or commands, in one notification
@@ -40,6 +41,7 @@ MAX_TEXT = 2_000  # characters
 # that is shown still has its name when it is masked.
 MAX_OUTPUT = 64 * 1024
 NOTIFY_FAILED = "notify-failed"
+DECLINED = "not-confirmed"  # the operator said no
 
 
 class Notifier(Follower):
@@ -68,7 +70,14 @@ class Notifier(Follower):
         self._sent_incidents: tuple[Incident, ...] = ()  # those of the last notification
         self._resend_at = float("inf")  # if that one has failed
         self._resend_after_s = RESEND_AFTER_S
+        self._last_event = b""
+        self._end_pauses = list(END_PAUSES_S)
         self._writer = Writer(self)
+
+    def put(self, item: object) -> None:
+        if isinstance(item, Outcome):  # now, because an earlier call may still be running
+            self.owes_page = bool(item.incidents) and item.code != DECLINED
+        super().put(item)
 
     # the methods below run on the writer's thread
 
@@ -92,14 +101,16 @@ class Notifier(Follower):
         elif isinstance(item, Outcome):
             self._has_ended = True
             self._incidents = item.incidents
-            if item.code != "not-confirmed":  # the operator said no
+            if item.code != DECLINED:
                 text = f"the rolling restart exited with code {item.status}: {item.text}"
                 self._notify("end", text, item)
 
     def idle(self) -> None:
-        if self._has_ended:
-            return
         now = self._now()
+        if self._has_ended:
+            if self.owes_page and now >= self._resend_at:
+                self._send_page()
+            return
         if find_new(self._incidents, known=self._sent_incidents):
             self._resend_after_s = RESEND_AFTER_S
         elif self._incidents and now >= self._resend_at:
@@ -161,14 +172,33 @@ class Notifier(Follower):
         }
         self._sent_incidents = self._incidents
         self._warnings = []
+        self._last_event = json.dumps(notification).encode() + b"\n"
         self._resend_at = self._now() + self._resend_after_s  # before the call, which may raise
-        if problem := self._call(json.dumps(notification).encode() + b"\n"):
+        if outcome and self.owes_page:
+            self._send_page()
+        elif problem := self._call(self._last_event):
             self._warn_once(problem)
         else:
             self._resend_at = float("inf")
             self._resend_after_s = RESEND_AFTER_S
 
+    def _send_page(self) -> None:
+        """Send the `end` event, which alone reports a broker that is down or has crashed."""
+        problem = self._call(self._last_event)
+        if not problem or not self._end_pauses:
+            self.owes_page = False
+            return
+        if len(self._end_pauses) == len(END_PAUSES_S):
+            retries = (
+                "The run tries twice more within 30 s before it exits, unless it is interrupted"
+            )
+            self.problem = Problem(f"--notify: {problem}. {retries}", NOTIFY_FAILED)
+            self._warn(self.problem.text, code=NOTIFY_FAILED)
+        self._resend_at = self._now() + self._end_pauses.pop(0)
+
     def on_error(self, error: Exception) -> None:
+        if self._has_ended:
+            self.owes_page = False
         self._warn_once(f"a notification was not sent ({describe(error)})")
 
     def _warn_once(self, problem: str) -> None:

@@ -3,7 +3,7 @@
 import os
 import stat
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from datetime import datetime
@@ -39,6 +39,7 @@ from kafka_rolling_restart.text import describe_all, masked_message
 
 LAST_WRITE_TIMEOUT_S = 1.0  # for a direct write to stderr at the end
 FINAL_FLUSH_TIMEOUT_S = 12.0  # for the files and --notify at the end; --notify may take 10 s
+PAGE_TIMEOUT_S = 75.0  # for three calls of --notify, their pauses, and one call before them
 REPEAT_REASON_S = 60.0  # how often an unchanged reason is shown again
 # These messages have a command that starts or stops a broker. The screen shows them unmasked, so
 # that the command can be run.
@@ -226,6 +227,14 @@ class Report:
             if follower.problem is not earlier_problem and follower.problem is not None:
                 entry = self._entry(Level.ERROR, follower.problem.text, code=follower.problem.code)
                 _write_last("".join([str(entry), *(f"{command}\n" for command in commands)]))
+
+    def wait_for_page(self, is_cancelled: Callable[[], bool]) -> None:
+        """Wait while --notify is still trying to deliver an `end` event with an incident."""
+        until = self._clock.now() + PAGE_TIMEOUT_S
+        while any(follower.owes_page for follower in self._followers):
+            if is_cancelled() or self._clock.now() >= until:
+                return
+            self._clock.sleep(0.1)
 
     def signal(self, name: str) -> None:
         """Show that the run ends later because of a signal; safe within a signal handler."""

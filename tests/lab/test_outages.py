@@ -1,8 +1,14 @@
-"""The steps after a failed start and for offline partitions lead out of the outage."""
+"""The steps after a failed start and for offline partitions lead out of the outage, and a page
+about it is not lost."""
 
+import signal
+import time
 from functools import partial
 
+import pytest
+
 from tests.support.clusters.lab_edits import run
+from tests.support.clusters.lab_rolls import QUICK_CHECKS, ROLL_TIMEOUT, roll
 from tests.support.clusters.reports import AS_JSON, report_of
 
 from .cache import on_labs
@@ -52,3 +58,28 @@ def test_steps_lead_to_the_broker_of_an_offline_partition(kraft_lab, lab_cache):
     resumed = run_printed_command(report.resume, lab.env)
     assert resumed.exit_code == 0, resumed.output
     assert lab.observer.nodes_with_new_pid() == [1, 2, 3]
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_failed_page_is_sent_again_after_the_last_lines(kraft_lab, tmp_path, is_interrupted):
+    """The receiver rejects the first `end` event."""
+    host = kraft_lab.hosts[0]
+    host.service.start_mode = "fail"
+    events = tmp_path / "events"
+    notify = f"grep '\"end\"' >> {events} || exit 0; test $(wc -l < {events}) -gt 1"
+    options = ("--broker-ids=1", "--unhealthy-time-limit=10", f"--notify={notify}")
+    run = kraft_lab.launch(*QUICK_CHECKS, *options)
+    run.wait_for("[broker-down]", ROLL_TIMEOUT)
+    time.sleep(1)
+    assert run.is_running()
+    last_lines = run.stderr
+    if is_interrupted:
+        run.send(signal.SIGTERM)
+    else:
+        assert roll(kraft_lab, "--dry-run").exit_code != ExitCode.LOCKED
+
+    result = run.finish(timeout=3 if is_interrupted else 20)
+
+    assert result.exit_code == ExitCode.BROKER_DOWN
+    assert result.stderr == last_lines
+    assert len(events.read_text().splitlines()) == (1 if is_interrupted else 2)

@@ -7,12 +7,14 @@ import signal
 import threading
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from kafka_rolling_restart.incident import Incident, Kind
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
@@ -408,3 +410,31 @@ def test_a_warning_is_masked_before_it_is_shortened() -> None:
 
     assert any(event["warnings"] for event in notifications.events)
     assert "sesame" not in json.dumps(notifications.events)
+
+
+PAGE = replace(BROKER_DOWN, incidents=(Incident(Kind.DOWN, "broker-down", "it is DOWN", (1,), ()),))
+
+
+@pytest.mark.parametrize(
+    ("outcome", "failures", "expected_times"),
+    [(PAGE, 0, [0]), (PAGE, 1, [0, 10]), (PAGE, 9, [0, 10, 30]), (Outcome(0, "done"), 9, [0])],
+)
+def test_end_event_is_retried_only_with_an_incident(outcome, failures, expected_times) -> None:
+    clock = WorldClock()
+    began = clock.now()
+    calls = {}
+
+    def call(event: bytes) -> str:
+        calls[round(clock.now() - began)] = event
+        return "it failed" if len(calls) <= failures else ""
+
+    notifier = Notifier(sample_run(), lambda text, code: None, call, clock.now)
+    notifier.put(outcome)
+    notifier.flush(timeout=10)
+    for _ in range(20):
+        clock.sleep(5)
+        notifier.flush(timeout=10)
+
+    assert list(calls) == expected_times
+    assert len(set(calls.values())) == 1
+    assert not notifier.owes_page
