@@ -15,8 +15,8 @@ from kafka_rolling_restart.rules.listeners import ADVERTISED, find_old_address_l
 
 CODE = "configuration-broken"
 WRITE_LISTENERS = Instruction(
-    "FIRST write listeners and advertised.listeners into the file of every broker, because a "
-    "resumed roll would move the next one",
+    "Before you resume, write listeners and advertised.listeners into the file of every broker, "
+    "or the roll would move the next one",
     place=Place.FIX,
 )
 

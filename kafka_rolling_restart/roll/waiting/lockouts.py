@@ -126,6 +126,14 @@ def describe_dry_run(roll: Roll) -> str:
     stalled_ids = {node.id for node in stalled}
     first = [node for node in roll.plan if node.id in stalled_ids]
     held = [node for node in roll.plan if node.id not in stalled_ids]
+    if stalled and not roll.plan:
+        text = (
+            f"an earlier run found clients locked out of {names(stalled)}. No broker would be "
+            "restarted, but the run would check that traffic"
+        )
+        if roll.elects_leaders:
+            text += f", and may first elect {names(stalled)} as preferred leader"
+        return text
     if not stalled or not held:
         return ""
     restarted = f"only {names(first)}" if first else "no broker"
@@ -174,12 +182,14 @@ def wait_until_ended(roll: Roll) -> None:
 
 def end_ignored(roll: Roll) -> None:
     """After a finished roll, clear an ignored record if its broker was restarted by the resume
-    command, or along with others. An urgent restart of one broker keeps the record."""
+    command, or along with others. An urgent restart of one broker keeps the record. An empty plan
+    clears it too, because no broker is left whose restart could."""
     restarted = {node.id for node in roll.done}
     is_resumed = roll.settings.started_before is not None
     for lockout in _ignored(roll):
         text = f"the lockout of {lockout.node} that this run ignored stays recorded for later runs"
-        if lockout.node.id in restarted and (is_resumed or len(restarted) > 1):
+        has_rolled = lockout.node.id in restarted and (is_resumed or len(restarted) > 1)
+        if has_rolled or not roll.plan:
             roll.marker.remove_lockout(lockout.node.id)
             text = f"the roll has finished, so the ignored lockout of {lockout.node} was cleared"
         roll.report.say(text, code=TRAFFIC)

@@ -134,3 +134,26 @@ def test_plan_says_whether_leaders_will_be_elected(options):
     world.make_roll()
 
     assert any("leader elections: " in line for line in world.console.lines) is bool(options)
+
+
+def test_empty_plan_that_ignores_a_lockout_clears_it():
+    world = world_with_recorded_lockout()
+    empty_plan = (*SHORT_RUN, "--started-before=30d")
+    assert world.run_cli(*empty_plan).exit_code == ExitStatus.REFUSED
+
+    assert world.run_cli(*empty_plan, "--ignore-clients=orders,clicks").exit_code == 0
+
+    assert world.lock.marker == ""
+    assert world.run_cli(*empty_plan).exit_code == 0
+    assert world.stopped_ids == []
+
+
+@pytest.mark.parametrize("options", [(), ("--watch-clients",)])
+def test_dry_run_with_an_empty_plan_says_whether_the_broker_may_be_elected(options):
+    world = world_with_recorded_lockout()
+    world.arguments = ("--dry-run", "--started-before=30d", *options)
+
+    message = check_dry_run(world.make_roll(), lock_holder="").message
+
+    assert "would check that traffic" in message
+    assert ("may first elect broker 2" in message) is bool(options)
