@@ -362,6 +362,7 @@ def make_roll(
         signals=signals,
         resume=setup.resume,
         pace=setup.pace,
+        tls_certificates=setup.tls_certificates,
         ask=prompts.continue_prompt(settings, report, window=setup.pace.window),
         marker=stored,
     )

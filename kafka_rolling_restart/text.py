@@ -5,6 +5,7 @@ import re
 import shlex
 import traceback
 from collections.abc import Iterable, Mapping
+from datetime import datetime
 from functools import lru_cache
 from typing import Any
 
@@ -165,6 +166,10 @@ def duration(seconds: float) -> str:
 def roughly(seconds: float) -> str:
     """Return an estimate as `duration` does, but without seconds if it is a minute or more."""
     return f"{round(seconds / 60)} min" if 59.5 <= seconds < 3570 else duration(seconds)
+
+
+def utc_text(moment: datetime) -> str:
+    return f"{moment:%Y-%m-%d %H:%M} UTC"
 
 
 def masked(text: str) -> str:

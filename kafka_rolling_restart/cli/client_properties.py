@@ -10,17 +10,19 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
+from functools import partial
+from pathlib import Path
 from urllib.parse import urlsplit
 
 from kafka_rolling_restart.cli import librdkafka
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.settings.access import KERBEROS, OAUTH, KafkaAccess, Login, TokenSource
 from kafka_rolling_restart.settings.jaas import parse_jaas
-from kafka_rolling_restart.settings.paths import TEXT_LIMIT, read_limited
+from kafka_rolling_restart.settings.paths import TEXT_LIMIT, anchored, read_limited
 from kafka_rolling_restart.settings.properties import INVALID, Settings, parse_properties, read_text
 from kafka_rolling_restart.settings.secret import Secret, first_word
 from kafka_rolling_restart.settings.stores import load_key_store, load_trust_store
-from kafka_rolling_restart.settings.tls import Pem, Tls, make_tls
+from kafka_rolling_restart.settings.tls import Pem, Tls, make_tls, with_renewal
 
 JAAS = "sasl.jaas.config"
 TOKEN_URL = "sasl.oauthbearer.token.endpoint.url"
@@ -57,6 +59,8 @@ KNOWN_SETTINGS = (
 # These have no effect here, but show that a file without security settings is meant for a client.
 PLAINTEXT_CLIENT_SETTINGS = {"bootstrap.servers", "client.id", "request.timeout.ms"}
 BROKER_SETTINGS = {"listeners", "log.dirs", "process.roles", "broker.id", "node.id"}
+# each store, and its setting that can have the certificates inline
+STORES = {"ssl.truststore": "certificates", "ssl.keystore": "certificate.chain"}
 PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule"
 MODULES = {  # the login module of each mechanism
@@ -279,6 +283,16 @@ def _login_options(settings: Settings, module: str, needed: Sequence[str] = ()) 
 
 
 def _tls(settings: Settings) -> Tls:
+    """Return how to connect with TLS. The stores' files are read again if they change."""
+    paths = {
+        store: anchored(settings[f"{store}.location"])
+        for store, part in STORES.items()
+        if not settings[f"{store}.{part}"] and settings[f"{store}.location"]
+    }
+    return with_renewal(partial(_load_tls, settings, paths), paths.values())
+
+
+def _load_tls(settings: Settings, paths: Mapping[str, Path]) -> Tls:
     algorithm = settings.get("ssl.endpoint.identification.algorithm", "https").lower()
     if algorithm not in ("", "https"):
         reason = "must be https, or empty to disable host name verification"
@@ -294,18 +308,20 @@ def _tls(settings: Settings) -> Tls:
             raise UsageError(f"the key is encrypted: {causes[0]}", code="tls-file-unusable")
         return Secret(settings["ssl.key.password"])
 
-    trusted = _pem(settings, "ssl.truststore", "certificates")
+    trusted = _pem(settings, paths, "ssl.truststore", "certificates")
     return make_tls(
         ("ssl.truststore.location", "ssl.keystore.location"),
         trusted,
-        _pem(settings, "ssl.keystore", "certificate.chain", trusted),
-        None if missing else _pem(settings, "ssl.keystore", "key"),  # it may be in the same file
+        _pem(settings, paths, "ssl.keystore", "certificate.chain", trusted),
+        None if missing else _pem(settings, paths, "ssl.keystore", "key"),  # or in the same file
         passphrase,
         check_names=bool(algorithm),
     )
 
 
-def _pem(settings: Settings, store: str, part: str, trusted: Pem | None = None) -> Pem | None:
+def _pem(
+    settings: Settings, paths: Mapping[str, Path], store: str, part: str, trusted: Pem | None = None
+) -> Pem | None:
     """Return a part of a store: from the properties themselves, or else from the store's file,
     whose content shows its type."""
     text = settings[f"{store}.{part}"]
@@ -323,10 +339,11 @@ def _pem(settings: Settings, store: str, part: str, trusted: Pem | None = None) 
             f"or PKCS12, and set {store}.type accordingly",
             code="command-config-unsupported",
         )
+    path = str(paths[store])
     try:
         if store == "ssl.keystore":
-            return load_key_store(where, location, password, settings["ssl.key.password"], trusted)
-        return load_trust_store(where, location, password)
+            return load_key_store(where, path, password, settings["ssl.key.password"], trusted)
+        return load_trust_store(where, path, password)
     except UsageError as error:
         causes = settings.suspect_references(f"{store}.password", "ssl.key.password")
         raise UsageError("; ".join([str(error), *causes]), code=error.code) from error

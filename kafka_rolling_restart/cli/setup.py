@@ -25,6 +25,7 @@ from kafka_rolling_restart.hosts.host import AFTER_START, BEFORE_STOP, REBOOT
 from kafka_rolling_restart.hosts.host_factory import HostFactory
 from kafka_rolling_restart.hosts.ssh.config import SshConfig, SshOptions
 from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels
+from kafka_rolling_restart.model.credentials import ClientCertificate
 from kafka_rolling_restart.network import Resolver
 from kafka_rolling_restart.output.live_file import LiveFile, Run
 from kafka_rolling_restart.output.metrics_file import MetricsFile
@@ -82,6 +83,7 @@ class Setup:
     hosts: HostFactory  # creates each node's SSH session and commands
     tunnels: Tunnels  # for --over-ssh and --metrics-over-ssh
     resolver: Resolver  # for every connection that is not tunnelled
+    tls_certificates: Sequence[ClientCertificate]  # for Kafka, ZooKeeper and the metrics
     metrics: MetricsAccess  # where and how to read metrics
     allow_cached_metrics: bool  # --allow-cached-metrics
     tasks: task.Tasks  # the --task modules, and the commands that run as tasks
@@ -193,6 +195,11 @@ def make_setup(
             hosts=hosts,
             tunnels=tunnels,
             resolver=resolver,
+            tls_certificates=[
+                tls.certificate
+                for tls in (kafka.tls, ensemble.tls, metrics.tls)
+                if tls and tls.certificate
+            ],
             file_options=file_options,
             pace=pace,
             condition=condition,

@@ -37,6 +37,7 @@ from kafka_rolling_restart.hosts.unit import (
     unit_name,
 )
 from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm
+from kafka_rolling_restart.model.credentials import ClientCertificate, LoginRefusal
 from kafka_rolling_restart.model.host_process import HostProcess, UnitRun
 from kafka_rolling_restart.model.membership import Membership
 from kafka_rolling_restart.model.severity import Fault, Moment, Repairs, Severity
@@ -141,9 +142,18 @@ class Host:
         return self._node.profile.sees_process
 
     @property
-    def login_refusal(self) -> str:
-        """Why the host has refused the latest login, or "" if it has not."""
+    def is_unreachable(self) -> bool:
+        """Whether nothing has responded to the latest login."""
+        return self._node.shell.is_unreachable
+
+    @property
+    def login_refusal(self) -> LoginRefusal | None:
         return self._node.shell.login_refusal
+
+    @property
+    def ssh_certificates(self) -> Sequence[ClientCertificate]:
+        """The certificates that the host and its jump hosts have last accepted."""
+        return self._node.shell.certificates
 
     def path_on_host(self, directory: str) -> str:
         """Return where a directory of the node is, or "" if only its container has it."""

@@ -169,7 +169,10 @@ class BrokerRestart:
 
     def _report_failed_check(self, evidence: RestartEvidence, last: RestartEvidence | None) -> None:
         if evidence.is_cut_off and not (last and last.is_cut_off):
-            text = f"its state is unknown: {evidence}. {messages.CHECK_OUR_NETWORK}"
+            text = (
+                f"its state is unknown: {evidence}. {messages.CHECK_OUR_NETWORK}. The last check "
+                f"of the host failed: {evidence.process_check_error}"
+            )
             self.events.warn(text, code="process-check-failed", then="; retrying")
         elif evidence.process_check_error and not (last and last.process_check_error):
             text = f"its process could not be checked: {evidence.process_check_error}"

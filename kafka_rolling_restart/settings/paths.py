@@ -47,6 +47,15 @@ def expanded(path: str) -> Path:
         ) from error
 
 
+def anchored(path: str) -> Path:
+    """Like `expanded`, but return a path that still holds after a task has changed the working
+    directory."""
+    try:
+        return expanded(path).absolute()
+    except FileNotFoundError:  # that directory has been deleted
+        return expanded(path)
+
+
 def home_hint(environ: Mapping[str, str]) -> str:
     """Return a hint about where ~/.ssh was resolved if HOME is not set, as in some cron jobs or
     under `env -i`."""

@@ -1,19 +1,27 @@
-"""Load TLS certificates and keys before the first connection, and explain TLS errors."""
+"""Load TLS certificates and keys before the first connection and when their files change, and
+explain TLS errors."""
 
 import re
 import socket
 import ssl
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timezone
+from functools import cache, partial
+from pathlib import Path
 from typing import Any
+
+from cryptography import x509
 
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.local_system import private_path
-from kafka_rolling_restart.settings.paths import STORE_LIMIT, expanded, read_limited
+from kafka_rolling_restart.model.credentials import ClientCertificate
+from kafka_rolling_restart.settings.paths import STORE_LIMIT, anchored, expanded, read_limited
+from kafka_rolling_restart.settings.reloading import Reloading
 from kafka_rolling_restart.settings.secret import KEY_PASSPHRASE, Secret, Secrets
-from kafka_rolling_restart.text import decoded, shorten
+from kafka_rolling_restart.text import decoded, shorten, utc_text
 
 UNUSABLE = "tls-file-unusable"
 PEM_LIB = "PEM_LIB"  # OpenSSL's reason if a file has nothing that it can read
@@ -23,6 +31,8 @@ HUNG_UP = re.compile(
     r"EOF occurred|\(EOF\)|handshake failure|reset by peer|without response|Broken pipe|"
     "connection broken"
 )
+# Java's alert for an expired client certificate is "certificate unknown".
+CERT_REJECTED = re.compile("alert (certificate|handshake failure)")
 EXPIRED = "certificate has expired"
 MEANINGS = {  # OpenSSL's errors, and what they mean; the first match counts
     "mismatch|is not valid for": "its certificate does not match the host name ({error})",
@@ -50,14 +60,33 @@ class Tls:
     cert: str  # the name of the setting for the client certificate, for messages
     has_cert: bool = False  # a client certificate was given
     has_ca: bool = False  # CAs were given, which replace the system's
+    certificate: ClientCertificate | None = None
+    # provides newer values of the fields above, see `with_renewal`
+    renewal: "Reloading[Tls] | None" = field(default=None, repr=False, compare=False)
+
+    def current(self) -> "Tls":
+        """Return how to make a new connection: the files may have been renewed."""
+        return self.renewal.current() if self.renewal else self
 
     def wrap(self, connection: socket.socket, host: str) -> ssl.SSLSocket:
         """Do the handshake with a host. The trailing dot of an absolute name is left out, because
         it is invalid in SNI and in certificates. Raises `OSError`."""
-        return self.context.wrap_socket(connection, server_hostname=host.removesuffix("."))
+        return self.current().context.wrap_socket(
+            connection, server_hostname=host.removesuffix(".")
+        )
 
     def explain(self, error: str) -> str:
         """Return an error of TLS in plain words, any other text unchanged."""
+        tls = self.renewal.last if self.renewal else self
+        text = tls._in_plain_words(error)
+        is_refusal = any(pattern.search(error) for pattern in (NO_CERT, CERT_REJECTED, HUNG_UP))
+        certificate = tls.certificate
+        if is_refusal and certificate and certificate.expires_at <= datetime.now(timezone.utc):
+            expiry = f"That certificate expired on {utc_text(certificate.expires_at)}: renew it"
+            return f"{text} {expiry}" if text.endswith("?") else f"{text}. {expiry}"
+        return text
+
+    def _in_plain_words(self, error: str) -> str:
         cert_hint = f"it requires a client certificate: specify {self.cert}"
         if self.has_cert:
             cert_hint = f"the server rejected the client certificate ({self.cert})"
@@ -82,7 +111,7 @@ class Tls:
 
     def is_server_expired(self, error: str) -> bool:
         """Return whether an error says that a certificate from the server has expired."""
-        return EXPIRED in error and not self._expired_ca()
+        return EXPIRED in error and not self.current()._expired_ca()
 
     def _expired_ca(self) -> str:
         """Return which of our CAs has expired, if any. OpenSSL's error is the same for each
@@ -117,6 +146,13 @@ def read_file(where: str, name: str) -> bytes:
         raise UsageError(problem, code=UNUSABLE) from error
 
 
+def with_renewal(load: Callable[[], Tls], files: Iterable[Path]) -> Tls:
+    """Return what ``load`` returns. New connections call it again once one of its ``files`` has
+    changed. Raises `UsageError`."""
+    renewal = Reloading(load, files)
+    return replace(renewal.last, renewal=renewal)
+
+
 def load_tls(
     option: str,
     ca: str | None,
@@ -129,22 +165,35 @@ def load_tls(
     The passphrase of an encrypted key comes from ``secrets``. For the rest, see `make_tls`.
     """
 
-    def pem(name: str, file: str | None) -> Pem | None:
-        return None if file is None else Pem(f"{option}-{name} {file}", file)
+    given = {"ca": ca, "cert": cert, "key": key}
+    paths = {name: anchored(file) for name, file in given.items() if file}
+    has_loaded = False
 
+    def pem(name: str) -> Pem | None:
+        if given[name] is None:
+            return None
+        return Pem(f"{option}-{name} {given[name]}", str(paths.get(name, "")))
+
+    @cache
     def passphrase() -> Secret:
+        if has_loaded:  # no prompt in the middle of a run
+            raise UsageError("the renewed key needs a passphrase", code=UNUSABLE)
         name = f"{option.strip('-').upper()}_{KEY_PASSPHRASE}"
         prompt = f"passphrase of the key in {key or cert} ({option}-key)"
         return (secrets or Secrets({}, None)).need(name, prompt)
 
     names = f"{option}-ca", f"{option}-cert"
-    return make_tls(
+    load = partial(
+        make_tls,
         names,
-        cas=pem("ca", ca),
-        certificate=pem("cert", cert),
-        key=pem("key", key),
+        cas=pem("ca"),
+        certificate=pem("cert"),
+        key=pem("key"),
         passphrase=passphrase,
     )
+    tls = with_renewal(load, paths.values())
+    has_loaded = True
+    return tls
 
 
 def make_tls(
@@ -175,11 +224,23 @@ def make_tls(
             problem = f"{cas.where}: it contains no certificate in PEM format"
             raise UsageError(problem, code=UNUSABLE) from error
     ca, cert = names
-    if certificate is not None:
-        if certificate.choice:
-            cert += f": {certificate.choice}"
-        _load_certificate(context, certificate, key, passphrase)
-    return Tls(context, ca, cert, has_cert=certificate is not None, has_ca=cas is not None)
+    tls = Tls(context, ca, cert, has_ca=cas is not None)
+    if certificate is None:
+        return tls
+    if certificate.choice:
+        cert += f": {certificate.choice}"
+    text = _text_of(certificate)  # only once, because the file may be a pipe
+    _load_certificate(context, Pem(certificate.where, text=text), key, passphrase)
+    described = _describe_certificate(f"the client certificate ({certificate.where})", text)
+    return replace(tls, cert=cert, has_cert=True, certificate=described)
+
+
+def _describe_certificate(name: str, pem: str) -> ClientCertificate | None:
+    """Return None for a certificate that OpenSSL accepts, but the stricter library does not."""
+    with suppress(ValueError, x509.InvalidVersion):
+        certificate = x509.load_pem_x509_certificate(pem.encode("utf-8", "replace"))
+        return ClientCertificate(name, certificate.not_valid_after_utc)
+    return None
 
 
 def _load_certificate(
@@ -216,6 +277,9 @@ def _as_file(pem: Pem | None) -> Iterator[str]:
     if pem is None:
         yield ""
         return
-    text = decoded(read_file(pem.where, pem.file)) if pem.file else pem.text
-    with private_path(text.encode("utf-8", "replace")) as path:
+    with private_path(_text_of(pem).encode("utf-8", "replace")) as path:
         yield path
+
+
+def _text_of(pem: Pem) -> str:
+    return decoded(read_file(pem.where, pem.file)) if pem.file else pem.text

@@ -34,6 +34,8 @@ class Sshd(Daemon):
         key = directory / "ssh_host_ed25519_key"
         self.host_key = make_key(key)
         self.authorized_keys.write_text(user_key + "\n")
+        self.trusted_cas = directory / "trusted_cas"  # for user certificates
+        self.trusted_cas.touch()
         config = directory / "sshd_config"
         environment = {
             "LAB_HOST": directory,
@@ -45,6 +47,7 @@ class Sshd(Daemon):
             "ListenAddress": joined((address, SSH_PORT)),
             "HostKey": key,
             "AuthorizedKeysFile": self.authorized_keys,
+            "TrustedUserCAKeys": self.trusted_cas,
             "PidFile": "none",
             "StrictModes": "no",
             "UsePAM": "yes" if _is_locked(getpass.getuser()) else "no",

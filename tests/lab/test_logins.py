@@ -162,8 +162,10 @@ def test_oauth_token_authenticates(kafka: SaslBroker) -> None:
         assert kafka.cluster_id(*lines, jaas % "secret") == CLUSTER_ID
         assert b"grant_type=client_credentials&scope=kafka" in token_requests[0]
         assert len(token_requests) == 1
-        with pytest.raises(RegistryDenied, match="authentication failed for id .OAUTHBEARER.:"):
+        with pytest.raises(RegistryDenied, match="failed for id .OAUTHBEARER.:") as raised:
             kafka.cluster_id(*lines, jaas % "wrong")
+        assert f"The token from http://127.0.0.1:{port}/token may have expired" in str(raised.value)
+        assert "the user and the password" not in str(raised.value)
 
     # The token endpoint is now closed.
     with pytest.raises(

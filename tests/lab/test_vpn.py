@@ -74,7 +74,7 @@ def test_lost_vpn_is_named_in_the_log_and_the_last_message(lab, vpn):
     wait_for_call(host, START)
 
     vpn.drop_packets()
-    run.wait_for(CUT_OFF, 90)  # one check, in which the host and the listener time out
+    run.wait_for(CUT_OFF, 150)  # up to two checks, in which the host and the listener time out
     result = run.finish(ROLL_TIMEOUT)
 
     assert result.exit_code == ExitCode.BROKER_DOWN, result.output

@@ -31,11 +31,12 @@ class SimulatedSshHost(StrictAttributes, SshHost):
         self._machine = machine
         self._server = server
 
-    def connect(self, compresses: bool = True) -> Any:
+    def _log_in(self, compresses: bool) -> Any:
         if self._machine.is_down:
             self._clock.sleep(REQUEST_TIMEOUT_S if self._machine.is_slow else 0.0)
             if self._machine.is_down:
-                raise SshError("Connection refused", code="ssh-unreachable")
+                cause = TimeoutError() if self._machine.is_slow else ConnectionRefusedError()
+                raise SshError("Connection refused", code="ssh-unreachable") from cause
         self._clock.sleep(self._machine.login_s + LOGIN_TRIPS * self._machine.round_trip_s)
         return Session(self._clock, self._machine, self._server)
 

@@ -1,23 +1,26 @@
 """Run commands on a host over SSH, and return their output and exit codes."""
 
 import logging
+import math
 import re
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from datetime import datetime, timezone
 from functools import partial
 from typing import Any
 
 import paramiko
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.errors import FindBlocker, SshError, no_blocker
-from kafka_rolling_restart.hosts.ssh.config import Target
+from kafka_rolling_restart.errors import FindBlocker, LoginRefused, SshError, no_blocker
+from kafka_rolling_restart.hosts.ssh.config import Target, run_match_commands
 from kafka_rolling_restart.hosts.ssh.connect import Access, Connecting, Links, failure_reason
 from kafka_rolling_restart.incident import as_sentences
 from kafka_rolling_restart.model.broker import CommandResult
+from kafka_rolling_restart.model.credentials import ClientCertificate, LoginRefusal
 from kafka_rolling_restart.parallel import CallTimedOut
 from kafka_rolling_restart.settings.secret import Secret
 from kafka_rolling_restart.text import excerpt, masked
@@ -36,6 +39,8 @@ BEGIN = "kafka-rolling-restart-begins"
 # The empty line ends an unfinished line of the startup files, such as the title of a window.
 PRINT_BEGIN = f"sh -c 'echo; echo {BEGIN}; echo >&2; echo {BEGIN} >&2'; "
 POLL_INTERVAL_S = 0.02
+# These causes of a failed login show that this machine has reached the host or its jump host.
+RESPONSES = (ConnectionRefusedError, paramiko.ChannelException)
 
 
 class NotEnded(SshError):
@@ -62,20 +67,66 @@ class SshHost:
         self._has_proven_key = False
         self._login_error: SshError | None = None
         self._login_failed_at = 0.0
-        self.login_refusal = ""  # why the host has refused the latest login, if it has
+        self._has_logged_in = False
+        self._was_refused = False  # since the last login that worked
+        self._renewal_lock = threading.Lock()
+        self._renewed_at = -math.inf
+        self.is_unreachable = False  # nothing has responded to the latest login
+        self.login_refusal: LoginRefusal | None = None  # if the latest login was refused
+        # those of the last login that worked, with its jump hosts
+        self.certificates: Sequence[ClientCertificate] = ()
 
     def typed(self, terminal: bool = False) -> str:
         return self._target.typed(terminal)
 
     def connect(self, compresses: bool = True) -> "SshSession":
         """Log in. Raises `SshError` with what to do next. Compression makes the queries fit through
-        a thin link, because each of them uploads a script."""
+        a thin link, because each of them uploads a script.
+
+        Once the host has accepted a login, a refusal may mean that a certificate needs renewing.
+        Servers count failures, so only the first refusal in a row gets a second try, and a password
+        never does.
+        """
+        began = self._clock.now()
+        now = datetime.now(timezone.utc)
+        has_expired = any(certificate.expires_at <= now for certificate in self.certificates)
+        is_renewal_due = self._has_logged_in and (has_expired or self._was_refused)
+        if is_renewal_due:
+            self._renew_unless_done_since(began)
+        try:
+            return self._log_in_and_note_result(compresses)
+        except LoginRefused as error:
+            if is_renewal_due or error.has_sent_password or not self._has_logged_in:
+                raise
+        self._renew_unless_done_since(began)
+        return self._log_in_and_note_result(compresses)
+
+    def _renew_unless_done_since(self, moment: float) -> None:
+        """Logins in parallel share one renewal, which may rewrite the files that they read."""
+        with self._renewal_lock:
+            if self._renewed_at < moment:
+                self._clock.call_in_thread(partial(run_match_commands, self._target))
+                self._renewed_at = self._clock.now()
+
+    def _log_in_and_note_result(self, compresses: bool) -> "SshSession":
         try:
             session = self._log_in(compresses)
-        except SshError as error:
-            self.login_refusal = str(error) if error.code == "login-refused" else ""
+        except LoginRefused as error:
+            earlier = self.login_refusal
+            since = earlier.since if earlier else self._clock.now()
+            self.login_refusal = LoginRefusal(str(error), since, error.is_by_jump_host)
+            self._was_refused = True
+            self.is_unreachable = False
             raise
-        self.login_refusal = ""
+        except SshError as error:
+            self.login_refusal = None
+            has_responded = isinstance(error.__cause__, RESPONSES)
+            self.is_unreachable = error.code == "ssh-unreachable" and not has_responded
+            raise
+        self.login_refusal = None
+        self.is_unreachable = False
+        self._was_refused = False
+        self._has_logged_in = True
         return session
 
     def _log_in(self, compresses: bool) -> "SshSession":
@@ -95,6 +146,7 @@ class SshHost:
                 "works but is slow, increase --ssh-timeout",
                 code="ssh-unreachable",
             ) from error
+        self.certificates = login.certificates
         session = SshSession(transport, login.links, str(self._target))
         session.open_first(self._target.timeouts.session)
         LOG.debug("%s: logged in after %.2f s", self._target, time.monotonic() - began)
@@ -302,8 +354,7 @@ class SshSession:
                 if blocker := find_blocker():
                     raise SshError(f"`{name}` was not sent: {blocker}", code="stop-not-sent")
                 sent = True
-                with self.closed_after(OPEN_CHANNEL_TIMEOUT_S):
-                    channel.exec_command(f"{PRINT_BEGIN}{command}")
+                channel.exec_command(f"{PRINT_BEGIN}{command}")
                 text = script if secret is None else f"{secret.reveal()}\n{script}"
                 # If the command exits without reading its input, its exit code explains more.
                 with suppress(OSError):

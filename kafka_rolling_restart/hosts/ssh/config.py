@@ -9,7 +9,7 @@ import shlex
 import shutil
 import socket
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
@@ -191,8 +191,10 @@ class SshConfig:
         cache_key = (name, user, port)
         if cache_key not in self._cache:
             options = replace(self.options, user=user, port=port)
-            read = _ssh_g if self._has_ssh else self._read_without_ssh
-            self._cache[cache_key] = read(name, options)
+            if self._has_ssh:
+                self._cache[cache_key] = _ssh_g(name, options.arguments)
+            else:
+                self._cache[cache_key] = self._read_without_ssh(name, options)
         return self._cache[cache_key]
 
     def _user_from_environment(self, name: str, port: int | None) -> str:
@@ -208,7 +210,7 @@ class SshConfig:
     def _defaults(self) -> Settings:
         """The settings without any configuration."""
         nothing = SshOptions(Path(os.devnull))
-        return _ssh_g("localhost", nothing) if self._has_ssh else DEFAULTS
+        return _ssh_g("localhost", nothing.arguments) if self._has_ssh else DEFAULTS
 
     def _read_without_ssh(self, name: str, options: SshOptions) -> Settings:
         import paramiko  # imported late, so that --help starts quickly
@@ -385,11 +387,19 @@ class SshConfig:
         return tuple(jump_hosts)
 
 
-def _ssh_g(name: str, options: SshOptions) -> Settings:
+def run_match_commands(target: Target) -> None:
+    """Run `ssh -G` again for a host and its jump hosts, because a command of `Match exec` may renew
+    a certificate. The settings stay as they were."""
+    for host in (target, *target.via):
+        with suppress(UsageError):  # the login then says what is wrong
+            _ssh_g(host.name, host.options)
+
+
+def _ssh_g(name: str, arguments: Sequence[str]) -> Settings:
     """Return what `ssh -G` prints. Raises `UsageError` with its message if it fails."""
     try:
         completed = subprocess.run(
-            ["ssh", "-G", "-T", "-o", "ControlPath=%C", *options.arguments, name],  # for `_tokens`
+            ["ssh", "-G", "-T", "-o", "ControlPath=%C", *arguments, name],  # for `_tokens`
             stdin=subprocess.DEVNULL,
             capture_output=True,
             encoding="utf-8",

@@ -18,7 +18,7 @@ from typing import Any
 import paramiko
 from paramiko.ssh_exception import IncompatiblePeer
 
-from kafka_rolling_restart.errors import SshError, Warn
+from kafka_rolling_restart.errors import LoginRefused, SshError, Warn
 from kafka_rolling_restart.hosts.ssh import known_hosts
 from kafka_rolling_restart.hosts.ssh.config import Target
 from kafka_rolling_restart.hosts.ssh.known_hosts import (
@@ -31,10 +31,12 @@ from kafka_rolling_restart.hosts.ssh.known_hosts import (
 from kafka_rolling_restart.hosts.ssh.login import (
     AgentUnavailable,
     Credentials,
+    PasswordLoginFailed,
     Transport,
     log_in_without_credentials,
 )
 from kafka_rolling_restart.local_system import limit_unacknowledged_time
+from kafka_rolling_restart.model.credentials import ClientCertificate
 from kafka_rolling_restart.network import Resolver
 
 TCP_ACK_TIMEOUT_S = 30  # without an acknowledgement, until a connection counts as broken
@@ -171,6 +173,7 @@ class Connecting:
         self._access = access
         self._route = (*target.via, target)
         self.links = Links()
+        self.certificates: list[ClientCertificate] = []  # those that the route has accepted
         self._turn = self.links.add(ExitStack())
         first = self._route[0]
         first_host = "" if first.proxy_command else f"{first.address} {first.port}"
@@ -260,7 +263,9 @@ class Connecting:
         self._verify(target, known, transport.get_remote_server_key())
         transport.auth_timeout = target.timeouts.login
         try:
-            self._access.credentials.log_in(transport, target, is_last=target is self._target)
+            is_last = target is self._target
+            if certificate := self._access.credentials.log_in(transport, target, is_last=is_last):
+                self.certificates.append(certificate)
         except paramiko.AuthenticationException:
             if not log_in_without_credentials(transport, target.user):
                 raise
@@ -335,7 +340,6 @@ class Connecting:
 
     def _error(self, target: Target, error: Exception) -> SshError:
         reason = failure_reason(error)
-        code = "ssh-unreachable"
         if isinstance(error, paramiko.ChannelException):
             jump_host = self._route[self._route.index(target) - 1]
             reason = (
@@ -344,13 +348,19 @@ class Connecting:
             )
         elif isinstance(error, paramiko.AuthenticationException):
             reason = f"login refused: {reason}"
-            code = "login-refused"
         elif target.proxy_command:
             output = f", which printed: {self.links.messages}" if self.links.messages else ""
             reason = f"{reason}; by `{target.proxy_command}`{output}"
         if not isinstance(error, AgentUnavailable):  # ssh would work with the next login's agent
             reason += f". Try: `{target.typed()} true`"
-        return SshError(f"{self._place(target)}: {reason}", code=code)
+        text = f"{self._place(target)}: {reason}"
+        if not isinstance(error, paramiko.AuthenticationException):
+            return SshError(text, code="ssh-unreachable")
+        return LoginRefused(
+            text,
+            is_by_jump_host=target is not self._target,
+            has_sent_password=isinstance(error, PasswordLoginFailed),
+        )
 
     def _incompatible(self, target: Target, error: str) -> SshError:
         for word, (setting, known) in ALGORITHMS.items():

@@ -10,6 +10,7 @@ import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
+from datetime import datetime, timezone
 from functools import partial
 from pathlib import Path
 from shlex import quote
@@ -21,8 +22,10 @@ from cryptography.hazmat.primitives.serialization import (
     Encoding,
     NoEncryption,
     PrivateFormat,
+    SSHCertificate,
     load_pem_private_key,
     load_ssh_private_key,
+    load_ssh_public_identity,
 )
 from paramiko import PasswordRequiredException
 from paramiko.agent import AgentKey, AgentSSH
@@ -32,8 +35,9 @@ from paramiko.pkey import PublicBlob
 
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.hosts.ssh.config import KEYBOARD, PASSWORD, PUBLIC_KEY, Target
+from kafka_rolling_restart.model.credentials import ClientCertificate
 from kafka_rolling_restart.settings.secret import KEY_PASSPHRASE, PREFIX, Passwords, Secret, Secrets
-from kafka_rolling_restart.text import quoted
+from kafka_rolling_restart.text import quoted, utc_text
 
 AGENT_TIMEOUT_S = 10.0  # for listing the keys of the SSH agent
 MAX_PASSPHRASE_PROMPTS = 3  # for each key
@@ -45,6 +49,10 @@ PASSWORD_EXCLUDED = (
 
 class AgentUnavailable(paramiko.AuthenticationException):
     """A login had nothing to offer but the keys of the SSH agent, which does not respond."""
+
+
+class PasswordLoginFailed(paramiko.AuthenticationException):
+    """A login has failed although the password was sent."""
 
 
 @dataclass(frozen=True)
@@ -63,6 +71,7 @@ class _Attempts:
     refused: list[str] = field(default_factory=list)
     accepted: list[str] = field(default_factory=list)  # but the server required another factor
     was_key_method_refused: bool = False
+    certificate: ClientCertificate | None = None  # the one that was accepted
 
 
 class Credentials:
@@ -98,9 +107,12 @@ class Credentials:
             if not is_in_agent and is_needed and self._secrets.can_ask:
                 self._unlock(path)
 
-    def log_in(self, transport: Any, target: Target, is_last: bool = True) -> None:
-        """Log in on a connection whose host key was verified. Raises `paramiko.SSHException`. Only
-        the last host gets the password, never a jump host."""
+    def log_in(
+        self, transport: Any, target: Target, is_last: bool = True
+    ) -> ClientCertificate | None:
+        """Log in on a connection whose host key was verified. Return the certificate that was
+        accepted, if it expires. Raises `paramiko.SSHException`. Only the last host gets the
+        password, never a jump host."""
         attempts = _Attempts()
         allowed: Sequence[str] = ()
         is_agent_unavailable = False
@@ -134,7 +146,10 @@ class Credentials:
                         "a forwarded agent ends with its SSH connection. Use a key file "
                         "(IdentityFile), or an agent that runs on this machine"
                     )
-            raise paramiko.AuthenticationException("; ".join(reasons))
+            has_sent_password = THE_PASSWORD in (*attempts.refused, *attempts.accepted)
+            failure = PasswordLoginFailed if has_sent_password else paramiko.AuthenticationException
+            raise failure("; ".join(reasons))
+        return attempts.certificate
 
     def _offers(self, target: Target, agent_keys: Sequence[Any]) -> list[Offer]:
         """Return the keys in the order in which to try them, each key once.
@@ -276,6 +291,7 @@ def _offer_keys(
             break
         try:
             further_methods: Sequence[str] = transport.auth_publickey(user, offer.key)
+            attempts.certificate = _certificate_of(offer)
             if further_methods:  # the key was accepted, but the server requires more
                 attempts.accepted.append(offer.label)
                 return further_methods
@@ -283,10 +299,29 @@ def _offer_keys(
             attempts.was_key_method_refused = True
             return error.allowed_types
         except paramiko.AuthenticationException:
-            attempts.refused.append(offer.label)
+            attempts.refused.append(_describe_refused(offer))
         except paramiko.SSHException as error:
             attempts.refused.append(f"{offer.label} ({error})")
     return ()
+
+
+def _certificate_of(offer: Offer) -> ClientCertificate | None:
+    """Return None for a plain key, and for a certificate that is valid forever."""
+    with suppress(ValueError, OverflowError, OSError, UnsupportedAlgorithm):
+        kind = paramiko.Message(offer.blob).get_binary()
+        identity = load_ssh_public_identity(kind + b" " + base64.b64encode(offer.blob))
+        if isinstance(identity, SSHCertificate):
+            expires_at = datetime.fromtimestamp(identity.valid_before, timezone.utc)
+            return ClientCertificate(f"the SSH certificate ({offer.label})", expires_at)
+    return None
+
+
+def _describe_refused(offer: Offer) -> str:
+    """sshd does not tell a client that its certificate has expired."""
+    certificate = _certificate_of(offer)
+    if certificate and certificate.expires_at <= datetime.now(timezone.utc):
+        return f"{offer.label} (a certificate that expired on {utc_text(certificate.expires_at)})"
+    return offer.label
 
 
 def _offer_password(

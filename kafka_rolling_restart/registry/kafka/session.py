@@ -139,10 +139,13 @@ class Session:
             answer = self.ask(SaslAuthenticateRequest(auth_bytes=message))
             if answer.error_code:
                 reason = shorten(answer.error_message or error_name(answer.error_code))
-                text = (
-                    f"authentication failed for {login.user} ({mechanism}): {reason}. Check the "
-                    "user and the password in sasl.jaas.config"
-                )
+                advice = "Check the user and the password in sasl.jaas.config"
+                if source := self.access.token_source:
+                    advice = (
+                        f"The token from {source} may have expired, or may not be meant for this "
+                        "cluster"
+                    )
+                text = f"authentication failed for {login.user} ({mechanism}): {reason}. {advice}"
                 raise self.denied(text, code=LOGIN_REFUSED)
             check_proof(sasl, bytes(answer.auth_bytes))
 

@@ -185,7 +185,7 @@ class _TlsAdapter(HTTPAdapter):
 
     def __init__(self, tls: Tls) -> None:
         super().__init__()
-        self._context = tls.context
+        self._context = tls.current().context
 
     def cert_verify(self, conn: Any, *_args: Any, **_options: Any) -> None:
         conn.conn_kw["ssl_context"] = self._context

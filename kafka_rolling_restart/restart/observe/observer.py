@@ -153,7 +153,7 @@ class Observer:
         )
 
     def _is_cut_off(self, registration: Membership, reading: MetricsReading) -> bool:
-        is_host_silent = bool(self.process.error) and not self._host.login_refusal
+        is_host_silent = bool(self.process.error) and self._host.is_unreachable
         is_node_silent = reading.jvm is None and reading.metrics is None and not reading.is_refused
         if not (is_host_silent and is_node_silent):
             return False

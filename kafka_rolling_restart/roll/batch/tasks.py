@@ -29,6 +29,8 @@ KAFKA_TOO_OLD = "kafka-too-old"
 MAX_LINES = 20  # of a command's output that are shown
 REMINDER_S = 300.0  # between two messages about a task that is still running
 REMINDER_IF_DOWN_S = 60.0  # the same, while the broker is down
+REFUSED_AT_BOOT_S = 30.0  # pam_nologin or SSSD may refuse logins for some seconds after a boot
+TASKS_SLOW = "post-stop-tasks-slow"
 MOMENTS = {BEFORE_STOP: "before a node is stopped", AFTER_START: "once a node is back and in sync"}
 # How the message about a failed task describes the broker. The reason follows.
 IF_FAILED = {
@@ -174,7 +176,7 @@ def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> 
     if step is Step.POST_STOP:
         until = "; the broker stays down until this step finishes"
         every = REMINDER_IF_DOWN_S
-        report = partial(roll.report.warn, code="post-stop-tasks-slow")
+        report = partial(roll.report.warn, code=TASKS_SLOW)
     run: Callable[[Roll, Step, Broker, Any], None]
     for task in tasks:
         if isinstance(task, CommandOnHost):
@@ -185,9 +187,12 @@ def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> 
             run = _run
         roll.report.say(f"running {name}{until}", roll.label(broker))
 
-        def remind(seconds: float, name: str = name) -> None:
+        def remind(seconds: float, name: str = name, task: Any = task) -> None:
             # this runs on another thread, so it must not change the progress
-            report(f"{name} has been running for {seconds:.0f} s{until}", roll.label(broker))
+            if _is_reboot(task) and (text := _describe_refused_login(roll, broker)):
+                roll.report.warn(text, roll.label(broker), code=TASKS_SLOW, is_urgent=True)
+            else:
+                report(f"{name} has been running for {seconds:.0f} s{until}", roll.label(broker))
 
         try:
             if step is Step.POST_STOP and task is not tasks[0]:
@@ -205,6 +210,20 @@ def _run_tasks(roll: Roll, step: Step, tasks: Sequence[Any], broker: Broker) -> 
             if os.getpid() != our_pid:  # a fork of the task must not restart brokers
                 os._exit(os.EX_SOFTWARE)
             roll.signals.reinstall_handlers()
+
+
+def _describe_refused_login(roll: Roll, broker: Broker) -> str:
+    """Describe a refusal that holds up the start after a reboot, or return ""."""
+    refusal = roll.hosts[broker.id].login_refusal
+    if refusal is None or roll.clock.now() - refusal.since < REFUSED_AT_BOOT_S:
+        return ""
+    state = "its host is up, but refuses the login"
+    if refusal.is_by_jump_host:
+        state = "a jump host refuses the login"
+    return (
+        f"{state}: {refusal.reason}. Unless its host has started it, the broker stays down until "
+        "the login works. The run keeps trying, and continues once the credentials are renewed"
+    )
 
 
 def runs_again(roll: Roll, broker: Broker) -> bool:

@@ -27,6 +27,7 @@ from kafka_rolling_restart.model.verdict import Health, Problem
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.roll import plan
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
+from kafka_rolling_restart.roll.preflight.credentials import warn_of_expiring_certificates
 from kafka_rolling_restart.roll.preflight.effects import NO_CONNECTION, report_effects
 from kafka_rolling_restart.roll.preflight.findings import (
     Finding,
@@ -123,6 +124,7 @@ def preflight(
     if roll.plan:
         line = plan.describe_duration(roll.plan, batches, roll.rule, roll.pace.pause)
         roll.report.say(line.text, brief=line.brief)
+        warn_of_expiring_certificates(roll, plan.minimum_s(batches, roll.rule, roll.pace.pause))
 
 
 def _unreached_nodes(roll: Roll, findings: Mapping[int, Finding]) -> list[Broker]:

@@ -21,14 +21,14 @@ from kafka_rolling_restart.rules.certificates import (
     find_newly_invalid,
     find_newly_unchecked,
     judge_node,
-    utc_text,
     without_overridden,
 )
+from kafka_rolling_restart.text import utc_text
 
 SUBJECT = "the TLS stores"
 NEEDS_FIX = "the certificate is not valid"
 INSTALL_VALID_CERTIFICATE = Instruction(
-    "FIRST make the task or --while-stopped install a valid certificate, because a resumed roll "
+    "Before you resume, make the task or --while-stopped install a valid certificate, or the roll "
     "would spread the fault",
     place=Place.FIX,
 )

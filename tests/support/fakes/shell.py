@@ -16,7 +16,9 @@ class FakeShell(StrictAttributes):
     """A host that looks up each command or query in a dictionary of (exit code, output)."""
 
     has_spare = True
-    login_refusal = ""
+    is_unreachable = False
+    login_refusal = None
+    certificates = ()
 
     def __init__(
         self, responses: dict[str, tuple[int, str]] | None = None, refuses: bool = False

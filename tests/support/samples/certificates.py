@@ -54,7 +54,7 @@ class CertificateAuthority:
         self,
         name: str,
         *addresses: str,
-        days: int = 365,
+        days: float = 365,
         password: bytes | None = None,
         issued_in_days: int = 0,
         usage: x509.ObjectIdentifier | None = None,

@@ -3,9 +3,9 @@
 import pytest
 
 from kafka_rolling_restart.errors import ExitStatus
-from kafka_rolling_restart.hosts.host import Host
 from tests.simulation.schedule import (
     KRAFT,
+    ZOOKEEPER,
     BrokerBehaviour,
     Fault,
     FaultKind,
@@ -19,10 +19,10 @@ HOST = (FaultKind.SSH_TIMES_OUT,)
 CLUSTER = (FaultKind.REGISTRY_UNREACHABLE,)
 
 
-def world_that_loses(kinds):
+def world_that_loses(kinds, responds_after_s=100_000.0, registry=KRAFT):
     faults = [Fault(kind, after_stop=1, delay_s=6.0, duration_s=100_000.0) for kind in kinds]
-    brokers = (BrokerBehaviour(responds_after_s=100_000.0),) * 3
-    return World(Schedule(brokers=brokers, registry=KRAFT, faults=tuple(faults)))
+    brokers = (BrokerBehaviour(responds_after_s=responds_after_s),) * 3
+    return World(Schedule(brokers=brokers, registry=registry, faults=tuple(faults)))
 
 
 def test_own_network_is_named_if_nothing_responds():
@@ -36,7 +36,7 @@ def test_own_network_is_named_if_nothing_responds():
     assert CUT_OFF in warning
 
 
-@pytest.mark.parametrize("lost", [HOST, CLUSTER])
+@pytest.mark.parametrize("lost", [HOST, CLUSTER, (FaultKind.SSH_REFUSED, *CLUSTER)])
 def test_own_network_is_not_blamed_if_the_host_or_the_cluster_responds(lost):
     world = world_that_loses(lost)
 
@@ -44,9 +44,8 @@ def test_own_network_is_not_blamed_if_the_host_or_the_cluster_responds(lost):
     assert CUT_OFF not in world.output
 
 
-def test_own_network_is_not_blamed_if_the_host_refuses_the_login(monkeypatch):
-    monkeypatch.setattr(Host, "login_refusal", "its certificate has expired")
-    world = world_that_loses(HOST + CLUSTER)
+def test_own_network_is_not_blamed_if_the_broker_responds():
+    world = world_that_loses(HOST + CLUSTER, responds_after_s=8.0, registry=ZOOKEEPER)
 
     assert world.run().exit_code == ExitStatus.BROKER_DOWN
     assert CUT_OFF not in world.output

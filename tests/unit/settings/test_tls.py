@@ -318,3 +318,36 @@ def test_an_expired_ca_is_named(tmp_path: Path) -> None:
 def test_a_pem_file_has_a_size_limit(ca_file, cert_file) -> None:
     with pytest.raises(UsageError, match="/dev/zero: the file exceeds the 16"):
         load_tls("--jmxproxy", ca=ca_file, cert=cert_file, key=None)
+
+
+@pytest.mark.parametrize("only_tls_1_2", [False, True])
+def test_expired_client_certificate_is_named_until_it_is_renewed(ca, only_tls_1_2) -> None:
+    tls = client_tls(ca.file, ca.issue("client", days=-1))
+    with https_server(ca.issue("server", "127.0.0.1"), ca.file, only_tls_1_2) as port:
+        assert "That certificate expired on 20" in read_metrics(port, tls).reason
+
+        ca.issue("client")
+
+        assert read_metrics(port, tls).metrics is not None
+    assert "expired" not in tls.explain("alert certificate unknown")
+
+
+def test_expired_client_certificate_is_not_blamed_without_a_refusal(ca) -> None:
+    tls = client_tls(ca.file, ca.issue("client", days=-1))
+    with https_server(ca.issue("server", "127.0.0.1")) as port:
+        assert read_metrics(port, tls).metrics is not None
+    assert "expired" not in read_metrics(port, tls).reason
+
+
+@pytest.mark.parametrize("first_password", [b"hunter2", None])
+def test_renewed_key_causes_no_prompt(ca, first_password) -> None:
+    """A key that has become encrypted cannot be used, so the old one is kept."""
+    prompts = []
+    secrets = Secrets({}, lambda prompt: prompts.append(prompt) or "hunter2")
+    file = ca.issue("client", days=1, password=first_password)
+    tls = load_tls("--jmxproxy", ca=None, cert=str(file), key=None, secrets=secrets)
+
+    ca.issue("client", days=2, password=b"hunter2").replace(file)
+
+    is_renewed = tls.current().certificate != tls.certificate
+    assert len(prompts) == is_renewed == bool(first_password)

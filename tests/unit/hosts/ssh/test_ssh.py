@@ -14,7 +14,7 @@ import pytest
 from paramiko.common import AUTH_SUCCESSFUL, OPEN_SUCCEEDED
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.errors import SshError
+from kafka_rolling_restart.errors import LoginRefused, SshError
 from kafka_rolling_restart.hosts.ssh import client
 from kafka_rolling_restart.hosts.ssh.client import (
     BEGIN,
@@ -657,3 +657,22 @@ def test_timeout_during_a_slow_login_says_that_the_command_may_still_run():
         SshSession(transport, Links(), "ssh root@n1").run("id -u", 0.01)
 
     assert raised.value.sent
+
+
+@pytest.mark.parametrize(("has_sent_password", "logins"), [(False, 2), (True, 1)])
+def test_refused_password_gets_no_second_try(monkeypatch, has_sent_password, logins) -> None:
+    monkeypatch.setattr(client, "run_match_commands", lambda _target: None)
+    host = SshHost(None, None, Clock())
+    host._log_in = lambda _compresses: "session"
+    host.connect()
+    attempts = []
+
+    def refuse(_compresses):
+        attempts.append(1)
+        raise LoginRefused("no", is_by_jump_host=False, has_sent_password=has_sent_password)
+
+    host._log_in = refuse
+    with pytest.raises(LoginRefused):
+        host.connect()
+
+    assert len(attempts) == logins

@@ -10,6 +10,7 @@ from kafka_rolling_restart.hosts import control
 from kafka_rolling_restart.hosts.base import FileChange
 from kafka_rolling_restart.hosts.host import REBOOT, Host
 from kafka_rolling_restart.model.broker import CommandResult
+from kafka_rolling_restart.model.credentials import LoginRefusal
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from tests.simulation.clock import WorldClock
 from tests.simulation.machine import Machine
@@ -610,3 +611,22 @@ def test_node_of_another_cluster_is_not_mistaken_for_the_stopped_broker(
 
     assert world.run().exit_code == 0
     assert completed_tasks == [1, 2]
+
+
+@pytest.mark.parametrize(("refused_for_s", "is_named"), [(10.0, False), (50.0, True)])
+def test_reminder_during_a_reboot_names_only_a_lasting_refusal(refused_for_s, is_named) -> None:
+    world = SingleRestartWorld()
+    world.post_stop = [CommandOnHost(REBOOT, "reboot")]
+
+    def reboot(_option: str, _limit: float) -> CommandResult:
+        world.clock.sleep(60 - refused_for_s)
+        world.host._node.shell.login_refusal = LoginRefusal("it has expired", world.clock.now())
+        world.clock.sleep(refused_for_s + 5)
+        world.host._node.shell.login_refusal = None
+        return CommandResult("reboot", 0, "", 65.0)
+
+    world.host.run_while_stopped = reboot
+    world.run_expecting(exit_code=ExitStatus.DONE)
+
+    assert ("its host is up, but refuses the login: it has expired" in world.output) is is_named
+    assert ("has been running for 60 s" in world.output) is not is_named

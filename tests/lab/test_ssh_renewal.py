@@ -1,0 +1,115 @@
+"""SSH certificates that expire during a run, against OpenSSH's sshd."""
+
+import time
+from datetime import datetime, timedelta, timezone
+
+import pytest
+
+from kafka_rolling_restart.errors import SshError
+
+from .ssh_files import KEY
+from .ssh_harness import SshHarness, run_on
+from .user_certificate import UserCertificate
+
+pytestmark = pytest.mark.no_cluster
+
+
+@pytest.fixture
+def harness(tmp_path):
+    with SshHarness(tmp_path) as harness:
+        harness.reset(1, 2)
+        yield harness
+
+
+@pytest.fixture
+def certificate(harness):
+    return UserCertificate(harness.ssh / KEY, [harness.sshd(1), harness.sshd(2)])
+
+
+def count_refused_logins(sshd, at_least=0):
+    """sshd logs a refused login once the client has disconnected."""
+    for _ in range(50):
+        time.sleep(0.1)
+        if (count := sshd.log.read_text().count("authenticating user")) >= at_least:
+            break
+    return count
+
+
+@pytest.mark.parametrize("renewing_host", ["n1", "n2"], ids=["host", "jump host"])
+def test_match_exec_renews_a_refused_certificate(harness, certificate, renewing_host):
+    sign = certificate.sign_command("-1m:+1h")
+    harness.configure(f'Match originalhost {renewing_host} exec "{sign}"\nHost n1\n  ProxyJump n2')
+    host = harness.host("n1")
+    run_on(host, "true")
+    certificate.expire()
+
+    assert run_on(host, "true").status == 0
+    assert count_refused_logins(harness.sshd(2), at_least=1) == 1
+
+
+def test_certificate_that_is_known_to_have_expired_costs_no_failed_login(harness, certificate):
+    harness.configure(f'Match originalhost n1 exec "{certificate.sign_command("-1m:+3s")}"')
+    host = harness.host("n1")
+    run_on(host, "true")
+    time.sleep(3.1)
+
+    host.keep_open(2)
+
+    host.close()
+    assert count_refused_logins(harness.sshd(1)) == 0
+
+
+def test_host_that_has_never_accepted_the_login_gets_no_second_try(harness, certificate):
+    certificate.expire()
+
+    with pytest.raises(SshError):
+        harness.run("n1")
+
+    assert count_refused_logins(harness.sshd(1), at_least=1) == 1
+
+
+def test_only_the_first_refusal_in_a_row_gets_a_second_try(harness, certificate):
+    certificate.sign("-1m:+1h")
+    host = harness.host("n1")
+    run_on(host, "true")
+    certificate.expire()
+
+    for _ in range(3):
+        with pytest.raises(SshError):
+            run_on(host, "true")
+
+    assert count_refused_logins(harness.sshd(1), at_least=4) == 4
+    assert not host.is_unreachable
+    certificate.sign("-1m:+1h")
+    assert run_on(host, "true").status == 0
+    assert host.login_refusal is None
+
+
+@pytest.mark.parametrize("is_in_agent", [False, True])
+def test_certificate_is_named_with_its_expiry(harness, certificate, is_in_agent):
+    def log_in():
+        agent = None
+        if is_in_agent:
+            agent = harness.agent(harness.ssh / KEY)
+            certificate.file.unlink()
+        host = harness.host("n1", agent=agent)
+        run_on(host, "true")
+        return host
+
+    certificate.sign("-1m:+20m")
+    (accepted,) = log_in().certificates
+    remaining = accepted.expires_at - datetime.now(timezone.utc)
+    assert timedelta(minutes=18) < remaining <= timedelta(minutes=20)
+
+    certificate.expire()
+    expiry = rf"{KEY}\S* \(a certificate that expired on 2020-01-02 03:04 UTC\)"
+    with pytest.raises(SshError, match=expiry):
+        log_in()
+
+
+def test_certificate_without_an_end_is_accepted_and_never_expires(harness, certificate):
+    certificate.sign("always:forever")
+    host = harness.host("n1")
+
+    assert run_on(host, "true").status == 0
+    assert not host.certificates
