@@ -132,7 +132,6 @@ def test_plan_warns_once_for_each_certificate_that_it_may_outlast(lab, certifica
     certificate.sign("-1m:+20m")
     tls = write_key_store(lab, valid_for_s=1800)
     first, second = warnings(*tls, "--pause=1h")
-    print(first, second, sep="\n")
     assert str(certificate.file) in first
     assert "client.p12" in second
     assert AT_RISK not in roll(lab, "--dry-run", "--pause=1h", "--quiet").output
