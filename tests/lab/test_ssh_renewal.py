@@ -68,6 +68,24 @@ def test_host_that_has_never_accepted_the_login_gets_no_second_try(harness, cert
     assert count_refused_logins(harness.sshd(1), at_least=1) == 1
 
 
+def test_parallel_logins_share_one_renewal_and_one_second_try(harness, certificate, tmp_path):
+    certificate.sign("-1m:+1h")
+    calls = tmp_path / "calls"
+    harness.configure(f'Match originalhost n1 exec "echo >> {calls}"')
+    host = harness.host("n1")
+    run_on(host, "true")
+    certificate.expire()
+    calls.unlink()
+
+    with pytest.raises(SshError):
+        host.keep_open(3)
+    with pytest.raises(SshError):
+        run_on(host, "true")
+
+    assert count_refused_logins(harness.sshd(1), at_least=5) == 3 + 1 + 1
+    assert calls.read_text() == "\n"
+
+
 def test_only_the_first_refusal_in_a_row_gets_a_second_try(harness, certificate):
     certificate.sign("-1m:+1h")
     host = harness.host("n1")

@@ -39,6 +39,7 @@ BEGIN = "kafka-rolling-restart-begins"
 # The empty line ends an unfinished line of the startup files, such as the title of a window.
 PRINT_BEGIN = f"sh -c 'echo; echo {BEGIN}; echo >&2; echo {BEGIN} >&2'; "
 POLL_INTERVAL_S = 0.02
+RENEW_EVERY_S = 60.0  # between two runs of `Match exec` while a host refuses our logins
 # These causes of a failed login show that this machine has reached the host or its jump host.
 RESPONSES = (ConnectionRefusedError, paramiko.ChannelException)
 
@@ -68,8 +69,8 @@ class SshHost:
         self._login_error: SshError | None = None
         self._login_failed_at = 0.0
         self._has_logged_in = False
-        self._was_refused = False  # since the last login that worked
-        self._renewal_lock = threading.Lock()
+        self._has_used_second_try = False  # since the last login that worked
+        self._renewal_lock = threading.RLock()
         self._renewed_at = -math.inf
         self.is_unreachable = False  # nothing has responded to the latest login
         self.login_refusal: LoginRefusal | None = None  # if the latest login was refused
@@ -88,18 +89,29 @@ class SshHost:
         never does.
         """
         began = self._clock.now()
-        now = datetime.now(timezone.utc)
-        has_expired = any(certificate.expires_at <= now for certificate in self.certificates)
-        is_renewal_due = self._has_logged_in and (has_expired or self._was_refused)
-        if is_renewal_due:
-            self._renew_unless_done_since(began)
+        self._renew_if_due()
         try:
             return self._log_in_and_note_result(compresses)
         except LoginRefused as error:
-            if is_renewal_due or error.has_sent_password or not self._has_logged_in:
-                raise
-        self._renew_unless_done_since(began)
-        return self._log_in_and_note_result(compresses)
+            with self._renewal_lock:  # logins in parallel wait for the result of one second try
+                if not self._has_logged_in or self._has_used_second_try:
+                    raise
+                self._has_used_second_try = True
+                if error.has_sent_password:
+                    raise
+                self._renew_unless_done_since(began)
+                return self._log_in_and_note_result(compresses)
+
+    def _renew_if_due(self) -> None:
+        """Avoid a login that would probably be refused. A renewal may be slow, or open a browser,
+        so it is rare while the host refuses logins, and left out while the host is down."""
+        if self.is_unreachable:
+            return
+        now = datetime.now(timezone.utc)
+        if self._has_used_second_try:
+            self._renew_unless_done_since(self._clock.now() - RENEW_EVERY_S)
+        elif any(certificate.expires_at <= now for certificate in self.certificates):
+            self._renew_unless_done_since(self._clock.now())
 
     def _renew_unless_done_since(self, moment: float) -> None:
         """Logins in parallel share one renewal, which may rewrite the files that they read."""
@@ -115,7 +127,6 @@ class SshHost:
             earlier = self.login_refusal
             since = earlier.since if earlier else self._clock.now()
             self.login_refusal = LoginRefusal(str(error), since, error.is_by_jump_host)
-            self._was_refused = True
             self.is_unreachable = False
             raise
         except SshError as error:
@@ -125,7 +136,7 @@ class SshHost:
             raise
         self.login_refusal = None
         self.is_unreachable = False
-        self._was_refused = False
+        self._has_used_second_try = False
         self._has_logged_in = True
         return session
 

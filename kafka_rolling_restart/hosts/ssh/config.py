@@ -143,7 +143,8 @@ class Target:
 class SshConfig:
     """The settings of `ssh` from ~/.ssh/config and /etc/ssh/ssh_config, or from --ssh-config.
 
-    `ssh -G` runs once for each host. `docs/reference/ssh.rst` lists the supported settings.
+    They are read once for each host, with `ssh -G`. `docs/reference/ssh.rst` lists those that are
+    supported.
     """
 
     def __init__(self, environ: Mapping[str, str], options: SshOptions | None = None) -> None:
