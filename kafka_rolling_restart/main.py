@@ -97,7 +97,7 @@ def main(argv: Sequence[str], parsed: argparse.Namespace | None = None) -> int:
     report.end(outcome)
     signals.forget_late_signals()  # such as the second SIGHUP of a terminal that has closed
     report.close(commands=outcome.commands)
-    report.wait_for_page(is_cancelled=lambda: signals.signal_came_too_late)
+    report.wait_for_page(lambda: signals.signal_came_too_late, outcome.commands)
     return outcome.status
 
 

@@ -185,16 +185,17 @@ class Notifier(Follower):
     def _send_page(self) -> None:
         """Send the `end` event, which alone reports a broker that is down or has crashed."""
         problem = self._call(self._last_event)
-        if not problem or not self._end_pauses:
-            self.owes_page = False
+        if problem and self._end_pauses:
+            if len(self._end_pauses) == len(END_PAUSES_S):
+                retries = "Unless it is interrupted, the run tries twice more before it exits"
+                self.problem = Problem(f"--notify: {problem}. {retries}", NOTIFY_FAILED)
+                self._warn(self.problem.text, code=NOTIFY_FAILED)
+            self._resend_at = self._now() + self._end_pauses.pop(0)
             return
-        if len(self._end_pauses) == len(END_PAUSES_S):
-            retries = (
-                "The run tries twice more within 30 s before it exits, unless it is interrupted"
-            )
-            self.problem = Problem(f"--notify: {problem}. {retries}", NOTIFY_FAILED)
-            self._warn(self.problem.text, code=NOTIFY_FAILED)
-        self._resend_at = self._now() + self._end_pauses.pop(0)
+        if problem:
+            text = f"--notify: the page about this run may be lost. At the last attempt, {problem}"
+            self.problem = Problem(text, NOTIFY_FAILED)
+        self.owes_page = False
 
     def on_error(self, error: Exception) -> None:
         if self._has_ended:

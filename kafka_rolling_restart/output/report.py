@@ -16,7 +16,7 @@ from kafka_rolling_restart.incident import Incident, find_new, with_summaries
 from kafka_rolling_restart.model.broker import Broker, counted, ranges
 from kafka_rolling_restart.model.fate import Fate, FinalState, Outcome
 from kafka_rolling_restart.model.progress import Progress, State
-from kafka_rolling_restart.model.verdict import Health, Verdict
+from kafka_rolling_restart.model.verdict import Health, Problem, Verdict
 from kafka_rolling_restart.output import items
 from kafka_rolling_restart.output.incidents import masked_step, steps_above_commands
 from kafka_rolling_restart.output.items import Brief, Entry, Level, Raw, Sheet
@@ -224,17 +224,23 @@ class Report:
         for follower in self._followers:
             earlier_problem = follower.problem
             follower.flush(FINAL_FLUSH_TIMEOUT_S)
-            if follower.problem is not earlier_problem and follower.problem is not None:
-                entry = self._entry(Level.ERROR, follower.problem.text, code=follower.problem.code)
-                _write_last("".join([str(entry), *(f"{command}\n" for command in commands)]))
+            self._show_late_problem(follower, earlier_problem, commands)
 
-    def wait_for_page(self, is_cancelled: Callable[[], bool]) -> None:
+    def wait_for_page(self, is_cancelled: Callable[[], bool], commands: Sequence[str]) -> None:
         """Wait while --notify is still trying to deliver an `end` event with an incident."""
         until = self._clock.now() + PAGE_TIMEOUT_S
-        while any(follower.owes_page for follower in self._followers):
-            if is_cancelled() or self._clock.now() >= until:
-                return
-            self._clock.sleep(0.1)
+        for follower in self._followers:
+            earlier_problem = follower.problem
+            while follower.owes_page and not is_cancelled() and self._clock.now() < until:
+                self._clock.sleep(0.1)
+            self._show_late_problem(follower, earlier_problem, commands)
+
+    def _show_late_problem(
+        self, follower: Follower, known: Problem | None, commands: Sequence[str]
+    ) -> None:
+        if follower.problem is not known and follower.problem is not None:
+            entry = self._entry(Level.ERROR, follower.problem.text, code=follower.problem.code)
+            _write_last("".join([str(entry), *(f"{command}\n" for command in commands)]))
 
     def signal(self, name: str) -> None:
         """Show that the run ends later because of a signal; safe within a signal handler."""

@@ -23,6 +23,7 @@ class Reloading(Generic[V]):
         self._lock = threading.Lock()
         self._loaded = self._versions()  # before the load, so that no change is missed
         self._unusable: Versions | None = None
+        self.problem = ""  # why the changed files cannot be used
         self.last = load()
 
     def current(self) -> V:
@@ -36,7 +37,9 @@ class Reloading(Generic[V]):
                 if versions != self._loaded:
                     self.last = self._load()
                     self._loaded = versions
-            except UsageError:
+                    self.problem = ""
+            except UsageError as error:
+                self.problem = str(error)
                 self._unusable = versions
             finally:
                 self._lock.release()

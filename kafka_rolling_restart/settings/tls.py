@@ -82,7 +82,11 @@ class Tls:
         is_refusal = any(pattern.search(error) for pattern in (NO_CERT, CERT_REJECTED, HUNG_UP))
         certificate = tls.certificate
         if is_refusal and certificate and certificate.expires_at <= datetime.now(timezone.utc):
-            expiry = f"That certificate expired on {utc_text(certificate.expires_at)}: renew it"
+            expiry = f"That certificate expired on {utc_text(certificate.expires_at)}"
+            if self.renewal and self.renewal.problem:
+                expiry += f", and the changed files cannot be used: {self.renewal.problem}"
+            else:
+                expiry += ": renew it"
             return f"{text} {expiry}" if text.endswith("?") else f"{text}. {expiry}"
         return text
 

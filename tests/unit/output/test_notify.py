@@ -19,6 +19,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
 from kafka_rolling_restart.model.progress import Progress, Record, State, Step
 from kafka_rolling_restart.model.verdict import Health, Reason
+from kafka_rolling_restart.output import notify
 from kafka_rolling_restart.output.items import Entry, Level
 from kafka_rolling_restart.output.notify import (
     MAX_LISTED,
@@ -438,3 +439,19 @@ def test_end_event_is_retried_only_with_an_incident(outcome, failures, expected_
     assert list(calls) == expected_times
     assert len(set(calls.values())) == 1
     assert not notifier.owes_page
+
+
+def test_lost_page_is_reported_above_the_commands(monkeypatch, capfd) -> None:
+    monkeypatch.setattr(notify, "END_PAUSES_S", (0.1, 0.1))
+    monkeypatch.setattr(Notifier, "tick_s", 0.01)
+    report = Report(CapturedOutput())
+    notifier = Notifier(sample_run(), report.warn, lambda _event: "it failed", time.monotonic)
+    report.subscribers.append(notifier)
+    report.end(PAGE)
+    report.close(commands=PAGE.commands)
+
+    report.wait_for_page(lambda: False, PAGE.commands)
+
+    *_, problem, command = capfd.readouterr().err.splitlines()
+    assert "the page about this run may be lost" in problem
+    assert command == "ssh kafka1 start"

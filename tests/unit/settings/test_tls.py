@@ -325,6 +325,8 @@ def test_expired_client_certificate_is_named_until_it_is_renewed(ca, only_tls_1_
     tls = client_tls(ca.file, ca.issue("client", days=-1))
     with https_server(ca.issue("server", "127.0.0.1"), ca.file, only_tls_1_2) as port:
         assert "That certificate expired on 20" in read_metrics(port, tls).reason
+        (ca.directory / "client.pem").write_text("broken")
+        assert "cannot be used: --jmxproxy-cert" in read_metrics(port, tls).reason
 
         ca.issue("client")
 
