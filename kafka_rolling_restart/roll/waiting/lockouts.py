@@ -183,13 +183,14 @@ def wait_until_ended(roll: Roll) -> None:
 def end_ignored(roll: Roll) -> None:
     """After a finished roll, clear an ignored record if its broker was restarted by the resume
     command, or along with others. An urgent restart of one broker keeps the record. An empty plan
-    clears it too, because no broker is left whose restart could."""
+    clears it too, unless --broker-ids is about other brokers."""
     restarted = {node.id for node in roll.done}
     is_resumed = roll.settings.started_before is not None
     for lockout in _ignored(roll):
         text = f"the lockout of {lockout.node} that this run ignored stays recorded for later runs"
         has_rolled = lockout.node.id in restarted and (is_resumed or len(restarted) > 1)
-        if has_rolled or not roll.plan:
+        is_selected = not roll.settings.broker_ids or lockout.node.id in roll.settings.broker_ids
+        if has_rolled or (is_selected and not roll.plan):
             roll.marker.remove_lockout(lockout.node.id)
             text = f"the roll has finished, so the ignored lockout of {lockout.node} was cleared"
         roll.report.say(text, code=TRAFFIC)
