@@ -183,17 +183,21 @@ def wait_until_ended(roll: Roll) -> None:
 def end_ignored(roll: Roll) -> None:
     """After a finished roll, clear an ignored record if its broker was restarted by the resume
     command, or along with others. An urgent restart of one broker keeps the record. An empty plan
-    clears it too, unless --broker-ids is about other brokers."""
+    clears it too, unless the run is about other brokers."""
     restarted = {node.id for node in roll.done}
     is_resumed = roll.settings.started_before is not None
     for lockout in _ignored(roll):
         text = f"the lockout of {lockout.node} that this run ignored stays recorded for later runs"
         has_rolled = lockout.node.id in restarted and (is_resumed or len(restarted) > 1)
-        is_selected = not roll.settings.broker_ids or lockout.node.id in roll.settings.broker_ids
-        if has_rolled or (is_selected and not roll.plan):
+        if has_rolled or (not roll.plan and not _is_left_out(roll, lockout.node)):
             roll.marker.remove_lockout(lockout.node.id)
             text = f"the roll has finished, so the ignored lockout of {lockout.node} was cleared"
         roll.report.say(text, code=TRAFFIC)
+
+
+def _is_left_out(roll: Roll, node: Broker) -> bool:
+    selected_ids = roll.settings.broker_ids or [node.id]
+    return node.id not in selected_ids or node.id in roll.settings.exclude
 
 
 def _wait_for_traffic(roll: Roll, lockouts: Sequence[Lockout]) -> None:

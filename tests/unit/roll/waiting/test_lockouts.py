@@ -140,8 +140,9 @@ def test_empty_plan_that_ignores_a_lockout_clears_it():
     world = world_with_recorded_lockout()
     empty_plan = (*SHORT_RUN, "--started-before=30d")
     assert world.run_cli(*empty_plan).exit_code == ExitStatus.REFUSED
-    assert world.run_cli(*empty_plan, "--broker-ids=3", "--ignore-clients=*").exit_code == 0
-    assert world.lock.marker
+    for others in ("--broker-ids=3", "--exclude=2"):
+        assert world.run_cli(*empty_plan, others, "--ignore-clients=*").exit_code == 0
+        assert world.lock.marker
 
     assert world.run_cli(*empty_plan, "--ignore-clients=orders,clicks").exit_code == 0
 
