@@ -39,7 +39,9 @@ BEGIN = "kafka-rolling-restart-begins"
 # The empty line ends an unfinished line of the startup files, such as the title of a window.
 PRINT_BEGIN = f"sh -c 'echo; echo {BEGIN}; echo >&2; echo {BEGIN} >&2'; "
 POLL_INTERVAL_S = 0.02
-RENEW_EVERY_S = 60.0  # between two runs of `Match exec` while a host refuses our logins
+# The pause between two runs of `Match exec` while logins fail. It must be shorter than the life of
+# a certificate, or a jump host would refuse logins throughout a reboot.
+RENEW_EVERY_S = 15.0
 # These causes of a failed login show that this machine has reached the host or its jump host.
 RESPONSES = (ConnectionRefusedError, paramiko.ChannelException)
 
@@ -103,15 +105,11 @@ class SshHost:
                 return self._log_in_and_note_result(compresses)
 
     def _renew_if_due(self) -> None:
-        """Avoid a login that would probably be refused. A renewal may be slow, or open a browser,
-        so it is rare while the host refuses logins, and left out while the host is down."""
-        if self.is_unreachable:
-            return
+        """Avoid a login that would probably be refused."""
         now = datetime.now(timezone.utc)
-        if self._has_used_second_try:
+        has_expired = any(certificate.expires_at <= now for certificate in self.certificates)
+        if has_expired or self._has_used_second_try:
             self._renew_unless_done_since(self._clock.now() - RENEW_EVERY_S)
-        elif any(certificate.expires_at <= now for certificate in self.certificates):
-            self._renew_unless_done_since(self._clock.now())
 
     def _renew_unless_done_since(self, moment: float) -> None:
         """Logins in parallel share one renewal, which may rewrite the files that they read."""

@@ -6,6 +6,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import Future, wait
 from contextlib import closing, contextmanager
+from datetime import datetime, timezone
 from types import SimpleNamespace
 from typing import Any
 
@@ -29,6 +30,7 @@ from kafka_rolling_restart.hosts.ssh.client import (
 )
 from kafka_rolling_restart.hosts.ssh.connect import Links
 from kafka_rolling_restart.model.broker import CommandResult
+from kafka_rolling_restart.model.credentials import ClientCertificate
 from kafka_rolling_restart.parallel import start_thread
 from kafka_rolling_restart.settings.secret import Secret
 from tests.support.fakes.common import FakeClock
@@ -676,3 +678,26 @@ def test_refused_password_gets_no_second_try(monkeypatch, has_sent_password, log
         host.connect()
 
     assert len(attempts) == logins
+
+
+def test_jump_host_never_gets_an_expired_certificate_during_a_reboot(monkeypatch) -> None:
+    """Each certificate lasts 25 s, and the host behind the jump host is silent."""
+    clock = FakeClock()
+    renewals = []
+    ages = []
+    monkeypatch.setattr(client, "run_match_commands", lambda _target: renewals.append(clock.now()))
+    host = SshHost(None, None, clock)
+    host.certificates = [ClientCertificate("old", datetime(2020, 1, 1, tzinfo=timezone.utc))]
+
+    def time_out(_compresses):
+        ages.append(clock.now() - renewals[-1])
+        raise SshError("no connection", code="ssh-unreachable")
+
+    host._log_in = time_out
+    for _ in range(18):
+        with pytest.raises(SshError):
+            host.connect()
+        clock.sleep(10)
+
+    assert max(ages) < 25
+    assert len(renewals) == 9
