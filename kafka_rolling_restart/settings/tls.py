@@ -13,8 +13,6 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
-from cryptography import x509
-
 from kafka_rolling_restart.errors import UsageError
 from kafka_rolling_restart.local_system import private_path
 from kafka_rolling_restart.model.credentials import ClientCertificate
@@ -241,6 +239,8 @@ def make_tls(
 
 def _describe_certificate(name: str, pem: str) -> ClientCertificate | None:
     """Return None for a certificate that OpenSSL accepts, but the stricter library does not."""
+    from cryptography import x509  # imported late, so that --help starts quickly
+
     with suppress(ValueError, x509.InvalidVersion):
         certificate = x509.load_pem_x509_certificate(pem.encode("utf-8", "replace"))
         return ClientCertificate(name, certificate.not_valid_after_utc)
