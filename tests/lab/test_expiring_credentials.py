@@ -106,7 +106,7 @@ def test_renewed_key_store_is_used_once_the_old_certificate_has_expired(lab):
     host = lab.hosts[1]
     host.service.hold = "service kafka start"
     run = lab.launch(*options, *QUICK_CHECKS[2:], "--broker-ids=2", "--unhealthy-time-limit=60")
-    run.wait_for("waiting for 2 healthy checks", 20)
+    run.wait_for("brokers are registered", 20)
 
     write_key_store(lab, valid_for_s=DAY_S)
     time.sleep(max(expires_at - time.monotonic(), 0))
