@@ -47,6 +47,7 @@ NEXT_SETTINGS = NextSettings(
 
 class FakeHost:
     machine = None
+    ssh_certificates = ()
     last_configuration = Configuration()
 
     def __init__(self, node_id):
