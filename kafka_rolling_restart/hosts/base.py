@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.model.host_process import HostProcess
+from kafka_rolling_restart.model.mounts import LateDisks
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.model.verdict import Problem
@@ -88,6 +89,8 @@ class Readiness:
     """The node's TLS listeners and stores, which `rules/certificates.py` judges."""
     settings: NextSettings | None = None
     """The settings of the node's next start, if the check on the host has read them."""
+    covering_disks: LateDisks | None = None
+    """The disks that were mounted over the log directories of the running process."""
     warnings: tuple[Problem, ...] = ()
     """What may go wrong in the run."""
     earlier_command_problems: tuple[Problem, ...] = ()

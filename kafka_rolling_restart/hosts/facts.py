@@ -23,6 +23,7 @@ from kafka_rolling_restart.hosts.base import FileChange
 from kafka_rolling_restart.hosts.sudo import SudoShell
 from kafka_rolling_restart.hosts.unit import Unit, parse_number, parse_unit
 from kafka_rolling_restart.model.broker import CommandResult
+from kafka_rolling_restart.model.mounts import VOLATILE_TYPES
 from kafka_rolling_restart.settings.properties import parse_properties
 from kafka_rolling_restart.settings.secret import Secret
 
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
 # read at once: an upgrade of this package may replace it while a broker is down
 SCRIPT = files(__package__).joinpath("look.sh").read_text(encoding="utf-8")
 CONTAINERS = files(__package__).joinpath("containers.sh").read_text(encoding="utf-8")
+MOUNTS = files(__package__).joinpath("mounts.sh").read_text(encoding="utf-8")
 TASK_RESULT = files(__package__).joinpath("task_result.sh").read_text(encoding="utf-8")
 _START_CHECK = files(__package__).joinpath("start_check")
 CONFIGURATION = "".join(
@@ -47,6 +49,7 @@ CONFIGURATION = "".join(
 JAR = f"JAR={b64encode(_START_CHECK.joinpath('start-check.jar').read_bytes()).decode()}\n"
 # What is sent after `look.sh` for the queries that are not in it.
 MORE_SCRIPTS = {
+    "boot_order": CONFIGURATION + MOUNTS,
     "container": CONTAINERS,
     "container_configuration": JAR + CONFIGURATION + CONTAINERS,
     "container_exit": CONTAINERS,
@@ -55,6 +58,7 @@ MORE_SCRIPTS = {
     "container_unit": CONTAINERS,
     "configuration": JAR + CONFIGURATION,
     "launch": CONFIGURATION,
+    "log_mounts": MOUNTS,
     "remove_task_result": TASK_RESULT,
     "served": JAR + CONFIGURATION,
     "stopped_configuration": JAR + CONFIGURATION,
@@ -385,7 +389,7 @@ def volatile_dirs(types: Mapping[str, str]) -> list[str]:
     return [
         path
         for path, kind in types.items()
-        if kind in ("tmpfs", "ramfs") or f"{path}/".startswith("/tmp/")
+        if kind in VOLATILE_TYPES or f"{path}/".startswith("/tmp/")
     ]
 
 

@@ -5,6 +5,7 @@
 - `control.py` stops and starts the node, and runs commands while it is stopped.
 - `probing.py` inspects the node's process, files and log.
 - `start_check/` asks Kafka whether the node would start, and with which settings and certificates.
+- `mounts.py` finds the mounts that hold the node's log directories.
 - `containers.py` knows the node's container, if it has one.
 - `preflight.py` checks the host before any node is stopped.
 """
@@ -24,6 +25,7 @@ from kafka_rolling_restart.hosts.guard import Guard
 from kafka_rolling_restart.hosts.log_errors import (
     LoadedLogs,
 )
+from kafka_rolling_restart.hosts.mounts import read_mounts, read_mounts_again
 from kafka_rolling_restart.hosts.node import AFTER_START, BEFORE_STOP, REBOOT, HostedNode
 from kafka_rolling_restart.hosts.owner import OwnerQueries
 from kafka_rolling_restart.hosts.preflight import HostPreflight
@@ -40,6 +42,7 @@ from kafka_rolling_restart.model.broker import Broker, CommandResult, Jvm
 from kafka_rolling_restart.model.credentials import ClientCertificate, LoginRefusal
 from kafka_rolling_restart.model.host_process import HostProcess, UnitRun
 from kafka_rolling_restart.model.membership import Membership
+from kafka_rolling_restart.model.mounts import LogMount, LogMounts
 from kafka_rolling_restart.model.severity import Fault, Moment, Repairs, Severity
 from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.model.verdict import Problem
@@ -159,9 +162,19 @@ class Host:
         """Return where a directory of the node is, or "" if only its container has it."""
         return next(iter(self._node.container.host_paths([directory])), "")
 
-    def abandoned_volumes(self) -> tuple[str, ...]:
-        """Return the volumes on which a new container would leave the node's data behind."""
-        return self._node.container.abandoned_volumes()
+    @property
+    def data_dirs(self) -> Sequence[str]:
+        """The log directories that the preflight has found in the node's properties file."""
+        return self._node.profile.data_dirs
+
+    def read_data_dirs(self, pid: int | None) -> Sequence[str]:
+        return self._prober.read_data_dirs(pid)
+
+    def read_mounts(self, directories: Sequence[str], pid: int | None) -> LogMounts:
+        return read_mounts(self._node, directories, pid)
+
+    def read_mounts_again(self, earlier: Sequence[LogMount], pid: int | None) -> LogMounts:
+        return read_mounts_again(self._node, earlier, pid)
 
     # Stopping and starting
 

@@ -27,6 +27,7 @@ from kafka_rolling_restart.hosts.facts import (
     volatile_dirs,
     was_file_read,
 )
+from kafka_rolling_restart.hosts.mounts import find_boot_risks, find_covering_disks, read_mounts
 from kafka_rolling_restart.hosts.node import HostedNode
 from kafka_rolling_restart.hosts.probing import Prober
 from kafka_rolling_restart.hosts.process import check_node
@@ -52,6 +53,7 @@ from kafka_rolling_restart.hosts.unit import (
 from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
+from kafka_rolling_restart.model.mounts import LateDisks
 from kafka_rolling_restart.model.severity import Fault, Moment, Severity
 from kafka_rolling_restart.model.verdict import Problem
 
@@ -153,6 +155,12 @@ class HostPreflight:
         log_dir_warnings, skipped = self._check_log_dirs(visible_jvm, profile)
         warnings += log_dir_warnings
         unchecked += skipped
+        covering_disks = None
+        try:
+            covering_disks, boot_risks = self._check_mounts(visible_jvm, profile, units, process)
+            warnings += boot_risks
+        except SshError:
+            unchecked.append(Unchecked(LOG_DIRS, UNMEASURED_DIRS, is_failure=True))
 
         change = None
         if self._paths and jvm is not None:
@@ -176,6 +184,7 @@ class HostPreflight:
             unchecked=tuple(dict.fromkeys(unchecked)),
             tls=configuration.tls,
             settings=configuration.settings,
+            covering_disks=covering_disks,
             earlier_command_problems=earlier_command_problems,
             warnings=tuple(warnings),
         )
@@ -266,6 +275,7 @@ class HostPreflight:
                 has_settings_query_failed=is_incomplete or self._owner_queries.has_sudo_failed,
             )
             settings = node_settings(pairs)
+            profile = replace(profile, is_kraft=settings.is_broker is not None)
             log_dirs = self._node.container.host_paths(settings.log_dirs)
             settings = replace(settings, log_dirs=log_dirs)
             if settings.is_broker is not False:  # a controller has no clean shutdown file
@@ -323,6 +333,23 @@ class HostPreflight:
             if not all(types.values()):
                 skipped.append(self._unmeasured(types_output))
         return warnings, skipped
+
+    def _check_mounts(
+        self, jvm: Jvm | None, profile: Profile, units: _Units, process: HostProcess
+    ) -> tuple[LateDisks | None, list[Problem]]:
+        """Return the disks that lie over the running process, and the warnings for --reboot."""
+        if jvm is None or jvm.pid is None:
+            return None, []
+        node = replace(self._node, profile=profile)
+        mounts = read_mounts(node, profile.data_dirs, jvm.pid)
+        warnings = []
+        if node.reboots:
+            service = process.lookalike_units.get(jvm.pid, "").removesuffix(SERVICE)
+            unit = units.start_name if units.start_unit else service
+            # the entry points of most images format an empty directory
+            needs_format = profile.is_kraft and not node.container.exists
+            warnings = list(find_boot_risks(node, mounts, unit, needs_format))
+        return find_covering_disks(mounts, jvm), warnings
 
     def _unmeasured(self, output: str) -> Unchecked:
         """Explain a response that lacks the file system of a log directory."""

@@ -7,6 +7,8 @@ from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import FileChange, LastLogErrors
 from kafka_rolling_restart.hosts.facts import (
     QUERY_TIMEOUT_S,
+    data_dirs,
+    has_unknown_data_dirs,
     judge_changes,
     left_unclean,
     parse,
@@ -141,6 +143,14 @@ class Prober:
             return dict(parse(output)).get("version", "")
         except Exception:  # it is only for a warning, and the broker waits for its start
             return ""
+
+    def read_data_dirs(self, pid: int | None) -> Sequence[str]:
+        """Return the log directories in the properties file of a process, or nothing unless all of
+        them are known. Raises `SshError`."""
+        if pid is None:
+            return ()
+        pairs = parse(self._node.owner_queries.send(QUERY_TIMEOUT_S, "settings", pid))
+        return () if has_unknown_data_dirs(pairs) else data_dirs(pairs)
 
     def find_outdated_unit(self) -> str:
         """Return the problem if the unit has changed, and systemd has not reloaded it. Never

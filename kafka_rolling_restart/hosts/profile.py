@@ -23,6 +23,8 @@ class Profile:
     """The directories of the node's partitions, if its process certainly uses them."""
     data_dirs: tuple[str, ...] = ()
     """The log directories in its properties file, including that of the metadata log."""
+    is_kraft: bool = False
+    """Whether that file shows that the node cannot start on an unformatted directory."""
     unknown_dirs_reason: str = ""
     """The reason why there may be further ones, such as a config provider or an unreadable file."""
     has_settings_query_failed: bool = False

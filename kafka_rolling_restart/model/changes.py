@@ -5,7 +5,10 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import NamedTuple
 
+from kafka_rolling_restart.model.mounts import LateDisks
 from kafka_rolling_restart.model.traffic import PartitionId
+
+ANY_PARTITION = "directories such as TOPIC-0"  # a `DataLoss.emptied_partition` without a name
 
 
 class DynamicSetting(NamedTuple):
@@ -123,8 +126,9 @@ class DataLoss:
     """If it came back without its data: which of its several directories have left log.dirs.
     None if that is not known, as in a later run: the recovery marker does not keep them."""
     old_volumes: tuple[str, ...] = ()
-    """The anonymous volumes that its previous container has left behind, as NAME:DESTINATION."""
-    was_erasable: bool = False
-    """Whether the plan warned that the restart may erase a log directory."""
+    """The anonymous volumes that its previous container has left behind, as NAME:DESTINATION.
+    Only a recovery marker from a version before 1.10.4 has any."""
+    late_disks: LateDisks | None = None
+    """Set together with ``emptied_partition`` if a disk was not mounted in time."""
     stop_failure: str = ""
     """Why the broker may still be running, or may start."""

@@ -17,7 +17,8 @@ from itertools import product
 from typing import Any
 
 from kafka_rolling_restart.model.broker import Broker, names, parse_node
-from kafka_rolling_restart.model.changes import DataLoss, LostLine
+from kafka_rolling_restart.model.changes import ANY_PARTITION, DataLoss, LostLine
+from kafka_rolling_restart.model.mounts import LateDisks
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.rules.hazards import describe_topics_at_risk
@@ -268,7 +269,7 @@ def _minimal(loss: DataLoss) -> DataLoss:
         lost if len(lost.line) <= MAX_SHORT_LINE_CHARS else replace(lost, line=f"{lost.name}=...")
         for lost in loss.lines
     )
-    partition = "directories such as TOPIC-0" if loss.emptied_partition else ""
+    partition = ANY_PARTITION if loss.emptied_partition else ""
     loss = replace(loss, lines=lines, emptied_partition=partition)
     return _without_topics(_without_directories(loss))
 
@@ -285,11 +286,12 @@ def _loss_entries(losses: Sequence[RecordedLoss]) -> list[dict[str, object]]:
 
 
 def _loss_fields(loss: DataLoss) -> dict[str, object]:
+    mount_points = loss.late_disks.points if loss.late_disks else ()
     return {
         "lines": [(lost.line, lost.substitute, lost.intended) for lost in loss.lines],
         "replaced": loss.is_replaced,
-        # what to restore: the file that has lost lines, or the volumes of an empty broker
-        "path": loss.path or ",".join(loss.old_volumes),
+        # what to restore: the file that has lost lines, or the disks of an empty broker
+        "path": loss.path or ",".join(mount_points or loss.old_volumes),
         "topics": loss.topics,
         "log_dirs": loss.log_dirs,
         "has_run": loss.has_run,
@@ -302,10 +304,14 @@ def _parse_loss(fields: Mapping[str, Any]) -> DataLoss:
     topics = str(fields.get("topics", UNLISTED_TOPICS))
     path = str(fields.get("path", ""))
     old_volumes = tuple(filter(OLD_VOLUME.fullmatch, path.split(",")))
+    late_disks = None
+    if fields.get("emptied") and path.startswith("/"):
+        late_disks = LateDisks(tuple(path.split(",")))
     return DataLoss(
         lines=lines,
         is_replaced=bool(fields.get("replaced")),
-        path="" if old_volumes else path,
+        path="" if old_volumes or late_disks else path,
+        late_disks=late_disks,
         old_volumes=old_volumes,
         topics=describe_topics_at_risk(lines) if topics == UNLISTED_TOPICS else topics,
         log_dirs=tuple(map(str, fields.get("log_dirs", ()))),

@@ -13,7 +13,7 @@ from tests.support.clusters.reports import AS_JSON, report_of
 
 from .base import TOPIC
 from .command import ExitCode, run_printed_command
-from .containers import DATA, AnonymousVolumeLab, why_no_containers
+from .containers import AnonymousVolumeLab, why_no_containers
 from .daemon import wait_for
 from .kraft import KraftLab
 from .lab import Lab
@@ -260,7 +260,7 @@ def test_topic_recreated_during_the_restart_is_not_reported_as_data_loss(cluster
     assert "could not be compared" not in result.output, result.output
 
 
-def test_unattended_roll_stops_at_a_new_anonymous_volume_and_the_steps_restore_it(lab_cache):
+def test_unattended_roll_is_refused_if_it_would_abandon_an_anonymous_volume(lab_cache):
     """The commands remove and create each container, as `compose down` and `up` do."""
     if reason := why_no_containers():
         pytest.skip(reason)
@@ -276,17 +276,10 @@ def test_unattended_roll_stops_at_a_new_anonymous_volume_and_the_steps_restore_i
         *("--start-command", f"sh {lab.directory}/{{host}}/up.sh"),
     )
 
-    result = lab.run(*arguments, AS_JSON, timeout=400)
-    retry = lab.run(*arguments, AS_JSON)
+    result = lab.run(*arguments, timeout=400)
 
-    print(result.output, retry.output)
+    print(result.output)
+    assert result.exit_code == ExitCode.REFUSED
     assert "[stop-loses-data]" in result.stderr
-    assert (result.exit_code, result.code) == (ExitCode.BROKER_DOWN, LOSES_DATA)
-    assert (retry.exit_code, retry.code) == (ExitCode.REFUSED, LOSES_DATA)
-    attach = report_of(result).find_in_steps(r"--volume=\S+")[0]
-    assert report_of(retry).find_in_steps(r"--volume=\S+")[0] == attach
-
-    (emptied,) = [host for host in lab.hosts if not host.is_up()]
-    words = [attach if word == f"--volume={DATA}" else word for word in emptied.create_arguments]
-    emptied.podman("run", "--detach", *words)
+    assert result.stderr.count(f"[{LOSES_DATA}]") == len(lab.hosts)
     assert count_records(lab, UNREPLICATED_TOPIC) == RECORDS

@@ -54,6 +54,15 @@ class Program(StrictAttributes):
         self.server: Server | None = None
 
 
+class Disk(StrictAttributes):
+    """A disk at `DATA_DIR`, which the machine mounts ``delay_s`` after each boot."""
+
+    def __init__(self, delay_s: float = 0.0, shows_locks: bool = True) -> None:
+        self.delay_s = delay_s
+        self.shows_locks = shows_locks
+        self.mounted_at = -FOREVER
+
+
 class Machine(StrictAttributes):
     """One operating system and its nodes, each of which is a separate service."""
 
@@ -63,6 +72,7 @@ class Machine(StrictAttributes):
         self.servers = servers
         self.name = f"machine-{servers[0].id}"
         self.boots = 0
+        self.disk: Disk | None = None  # without one, the data is on the root disk
         self._booted_at = self._clock.time - INITIAL_UPTIME_S
         self.down_until = 0.0  # SSH connections fail until then
         self.is_slow = False  # while it is down, connections hang before they fail
@@ -238,6 +248,8 @@ class Machine(StrictAttributes):
     def _boot(self, target: Server) -> None:
         self.boots += 1
         self._booted_at = self._clock.time
+        if self.disk is not None:
+            self.disk.mounted_at = self._clock.time + self.disk.delay_s
         for server in self.servers:
             server.boots = self.boots
             if server.behaviour.restarts_on_crash:
@@ -415,6 +427,24 @@ class Machine(StrictAttributes):
 
     def _disk_space(self, _server: Server, _pid: str, *directories: str) -> Iterator[str]:
         yield from (f"blocks 4096 1000 500 500 .{directory}" for directory in directories)
+
+    def _log_mounts(self, server: Server, _owner: str, pid: str, *paths: str) -> Iterator[str]:
+        disk = self.disk
+        is_mounted = disk is not None and disk.mounted_at <= self._clock.time
+        is_running = server.alive and str(server.jvm.pid) == pid
+        is_on_disk = is_mounted and disk.mounted_at <= server.jvm.started_at
+        yield f"clock {self._clock.time:.0f}"
+        if is_running and (disk is None or disk.shows_locks):
+            yield f"lock {'103:11' if is_on_disk else 'fe:00'}"
+        if is_running and is_mounted and not is_on_disk:
+            yield from (f"covered {path}" for path in paths)
+        for path in paths:
+            yield from (f"path {path}", "mount 254:0 ext4 /")
+            if is_mounted and path.startswith(DATA_DIR):
+                yield f"mount 259:17 xfs {DATA_DIR}"
+
+    def _boot_order(self, _server: Server, _program: str, _unit: str, point: str) -> Iterator[str]:
+        yield from (f"point {point}", "Before local-fs.target umount.target", "fstab defaults")
 
     def _installed(self, server: Server, *_arguments: str) -> Iterator[str]:
         yield f"version {server.installed_version}"

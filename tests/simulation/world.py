@@ -902,6 +902,7 @@ class World(StrictAttributes):
                 "start",
                 elect_preferred_leaders=schedule.elects_leaders,
                 watch_clients=schedule.watch_clients,
+                reboot=bool(schedule.post_stop and schedule.post_stop.reboots),
             ),
             rule=HealthRule(
                 schedule.check_count,

@@ -35,6 +35,10 @@ from .system import (
 )
 
 STATE = Path("/run/kafka-rolling-restart-systemd")
+# Each host has a directory of this at `SPARE_DISK`. It is not on a tmpfs, which the tool expects a
+# reboot to empty.
+DISKS = Path("/var/tmp/kafka-rolling-restart-systemd")
+SPARE_DISK = "/srv/disk"
 LOCK = Path("/run/kafka-rolling-restart-systemd.lock")
 CLUSTER_ID = "kafkaRollingRestart0lab"
 TOPIC = "orders"
@@ -150,6 +154,17 @@ class Fleet:
     def roll(self, *arguments: str, env: Mapping[str, str] | None = None) -> CompletedRun:
         options = ("--bootstrap-server", self.bootstrap, *QUICK_CHECKS, *arguments)
         return self.launch(*options, env=env).finish(RUN_TIMEOUT)
+
+    def roll_with_reboots(self, *arguments: str) -> CompletedRun:
+        options = ("--bootstrap-server", self.bootstrap, *QUICK_CHECKS, "--reboot", *arguments)
+        run = self.launch(*options)
+        deadline = time.monotonic() + RUN_TIMEOUT
+        # The hosts are containers, which exit on a reboot, so they have to be booted again.
+        while run.is_running() and time.monotonic() < deadline:
+            for system in self.systems.values():
+                system.boot_again()
+            time.sleep(0.2)
+        return run.finish(timeout=1)
 
     def health(self) -> CompletedRun:
         return self.launch("--bootstrap-server", self.bootstrap, "--health").finish(RUN_TIMEOUT)
@@ -275,7 +290,9 @@ class Fleet:
             name = f"kafka{number}"
             directory = STATE / f"kafka{number}"
             network = self._network.add_host(number)
-            system = System(name, rootfs, directory, network, binds)
+            (DISKS / name).mkdir(parents=True)
+            disk = Bind(DISKS / name, SPARE_DISK, is_writable=True)
+            system = System(name, rootfs, directory, network, [*binds, disk])
             self.systems[number] = system
             _prepare(system, variant, public_key)
             system.boot()
@@ -314,8 +331,9 @@ def remove_leftovers() -> None:
     for root in STATE.glob("*/root"):
         unmount(root)
     unmount(STATE)
-    if STATE.exists():
-        shutil.rmtree(STATE)
+    for directory in (STATE, DISKS):
+        if directory.exists():
+            shutil.rmtree(directory)
 
 
 def _prepare(system: System, variant: units.HostVariant, public_key: str) -> None:

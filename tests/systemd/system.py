@@ -27,13 +27,14 @@ LAUNCH_SCRIPT = (
 
 @dataclass(frozen=True)
 class Bind:
-    """A directory of this machine that is mounted read-only in a system."""
+    """A directory of this machine that is mounted in a system."""
 
     outside: Path
     inside: str
+    is_writable: bool = False
 
     def __str__(self) -> str:
-        return f"--bind-ro={self.outside}:{self.inside}"
+        return f"{'--bind' if self.is_writable else '--bind-ro'}={self.outside}:{self.inside}"
 
 
 class System:

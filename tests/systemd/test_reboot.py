@@ -1,11 +1,10 @@
 """Hosts that are rebooted while their brokers are stopped."""
 
-import time
 from contextlib import ExitStack
 
 from tests.support.clusters.systemd_runs import BOOT_ID, temporarily_edited
 
-from .fleet import QUICK_CHECKS, Fleet
+from .fleet import Fleet
 from .rootfs import OPERATOR
 
 FULL_SUDO = f"{OPERATOR} ALL=(root) NOPASSWD: ALL\n"
@@ -23,13 +22,7 @@ def test_each_host_reboots_once_and_its_broker_comes_back(fleet: Fleet) -> None:
                 temporarily_edited(system.root / "etc/sudoers.d/ops", lambda _text: FULL_SUDO)
             )
         port_monitor = stack.enter_context(fleet.port_monitor())
-        run = fleet.launch("--bootstrap-server", fleet.bootstrap, *QUICK_CHECKS, "--reboot")
-        # The hosts are containers, which exit on a reboot, so the test has to boot them again.
-        while run.is_running():
-            for system in fleet.systems.values():
-                system.boot_again()
-            time.sleep(0.2)
-        result = run.finish(timeout=1)
+        result = fleet.roll_with_reboots()
 
     assert result.exit_code == 0, result.output
     assert result.output.count("the host rebooted") == 3

@@ -38,6 +38,7 @@ lab/test_daily.py::TestZooKeeper::test_tasks_run_around_the_stop
 INCIDENTS = {
     "DATA_LOSS": """
 lab/test_lost_lines.py::test_broker_is_left_stopped_if_an_upgrade_drops_its_retention[succeeds]
+systemd/test_late_disks.py::test_broker_that_boots_before_its_disk_is_stopped_and_the_steps_keep_every_record[late]
 """,
     "DOWN": """
 lab/test_outages.py::test_steps_bring_back_a_broker_whose_start_has_failed[controllers:1]

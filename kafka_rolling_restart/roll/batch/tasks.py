@@ -127,7 +127,13 @@ def run_post_stop_tasks(roll: Roll, broker: Broker, rejoin: RejoinCheck) -> str:
         failure = _try_post_stop_tasks(roll, tasks, broker)
         roll.clock.sleep(0.0)  # ends here if a second signal has ended the run
         rejoin.require_safe_start()
-    return failure or _try_post_stop_tasks(roll, reboots, broker)
+    if failure or not reboots:
+        return failure
+    rejoin.note_mounts()
+    failure = _try_post_stop_tasks(roll, reboots, broker)
+    if not failure:
+        rejoin.wait_for_disks()
+    return failure
 
 
 def _try_post_stop_tasks(roll: Roll, tasks: Sequence[Any], broker: Broker) -> str:

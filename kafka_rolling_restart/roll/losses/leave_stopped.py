@@ -84,7 +84,7 @@ def _ensure_stopped(roll: Roll, node: Broker, loss: DataLoss, is_running: bool) 
     loss = roll.data_losses[node] = replace(roll.data_losses[node], stop_failure=failure)
     roll.marker.add_loss(node, loss)  # it may have turned out to have run
     state = State.DOWN
-    problem = f"left stopped, because it {why_left_stopped(loss)}"
+    problem = f"left stopped, because {why_left_stopped(loss)}"
     if failure:
         problem = f"must be stopped, because it loses data: {failure}"
         if loss.has_run:
@@ -148,7 +148,9 @@ def _stop(roll: Roll, node: Broker) -> str:
     loss = roll.data_losses[node] = replace(roll.data_losses[node], has_run=True)
     lines = " and ".join(f"`{lost.line}`" for lost in loss.lines)
     text = f"has started without {lines}, so it is stopped again before it loses data"
-    if loss.emptied_partition:
+    if loss.late_disks:
+        text = f"is being stopped, because {why_left_stopped(loss)}: {loss.reason}"
+    elif loss.emptied_partition:
         text = f"came back WITHOUT ITS DATA, so it is stopped again: {loss.reason}"
     roll.warn_once(text, roll.label(node), code=LOSES_DATA, key=f"lost {node.id}", is_urgent=True)
     restart = restart_of(roll, node, roll.restarting)

@@ -7,6 +7,7 @@ from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
 from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.changes import DataLoss
 from kafka_rolling_restart.registry.base import Registry, tool_options
+from kafka_rolling_restart.roll.losses.disk_steps import close_gaps, mount_disks, require_mounts
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.hazards import (
     DELETE_TIERED_TOPICS,
@@ -33,7 +34,9 @@ def name_topics(topics: Sequence[str], most: int = MAX_TOPICS) -> str:
 
 
 def why_left_stopped(loss: DataLoss) -> str:
-    return "came back without its data" if loss.emptied_partition else "would lose data"
+    if loss.late_disks:
+        return f"its disk was not mounted at {', '.join(loss.late_disks.points)} in time"
+    return "it came back without its data" if loss.emptied_partition else "it would lose data"
 
 
 def describe_replacement(signs: Signs, harms: Mapping[str, str]) -> str:
@@ -63,6 +66,8 @@ def _restore(loss: DataLoss) -> str:
 
 
 def way_past(loss: DataLoss) -> str:
+    if loss.late_disks:
+        return "If you have given up that disk on purpose, start the broker as it is"
     if loss.emptied_partition:
         return "To accept the loss instead, start the broker as it is"
     if all(lost.name == TIERED_STORAGE for lost in loss.lines):
@@ -116,7 +121,7 @@ def data_loss_incident(roll: Roll, nodes: Sequence[Broker]) -> Incident:
 
 
 def _describe_left_stopped(node: Broker, loss: DataLoss) -> str:
-    return f"{node} was LEFT STOPPED, because it {why_left_stopped(loss)}"
+    return f"{node} was LEFT STOPPED, because {why_left_stopped(loss)}"
 
 
 def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
@@ -141,7 +146,9 @@ def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
             text += f". This also affects {names(stopped[1:])}"
         sentences.append(text)
     sentences.append("Do not let anything start it until you have followed the steps below")
-    if losses[nodes[0]].emptied_partition:
+    if losses[nodes[0]].late_disks:
+        sentences.append("Resume the roll only once every host waits for its disks at boot")
+    elif losses[nodes[0]].emptied_partition:
         sentences.append(
             "Before you resume the roll, fix the cause on every host, or add "
             "--no-configuration-check if you are emptying the brokers on purpose"
@@ -176,7 +183,11 @@ def recovery_steps(
     ]
     moves = []
     for node, loss in losses.items():
-        if loss.emptied_partition:
+        if disks := loss.late_disks:
+            moves += [mount_disks(node, disks), require_mounts(disks)]
+            if loss.has_run or loss.stop_failure or may_have_run:
+                moves += close_gaps(node, disks)
+        elif loss.emptied_partition:
             moves += [*_restore_data(node, loss), CHECK_CONSUMERS]
         elif loss.has_run or loss.stop_failure:
             moves += _moves(node, loss)
@@ -204,15 +215,6 @@ def _start(node: Broker, loss: DataLoss, command: str) -> Instruction:
 def _restore_data(node: Broker, loss: DataLoss) -> list[str]:
     if loss.old_volumes:
         return _attach_volumes(node, loss)
-    if loss.was_erasable:
-        return [
-            f"The restart has probably DELETED the old log directory of {node}, as the plan "
-            f"warned. It contained {loss.emptied_partition}. Check whether that directory "
-            "is left anywhere before you delete or prune anything",
-            f"Move the log directory of {node} to a persistent disk, or for a container to a named "
-            "volume or a host directory. If you have a backup of the old one, restore it there "
-            "instead. Nothing else recovers deleted records",
-        ]
     if loss.removed_dirs:
         return [
             f"Restore the previous log.dirs of {node}, including {', '.join(loss.removed_dirs)}. "

@@ -136,8 +136,8 @@ def _warn_unchecked(roll: Roll, node: Broker, reason: str) -> None:
 # After the stop
 
 
-def check_file(roll: Roll, node: Broker, running: RunningSettings) -> None:
-    """Leave a broker stopped if the file on its host loses data."""
+def check_file(roll: Roll, node: Broker, running: RunningSettings) -> NextSettings | None:
+    """Leave a broker stopped if the file on its host loses data. Return the file's settings."""
     configuration = roll.hosts[node.id].read_stopped_configuration()
     if configuration.settings is not None:
         if loss := _find_loss_after_stop(roll, node, running, configuration.settings):
@@ -150,6 +150,7 @@ def check_file(roll: Roll, node: Broker, running: RunningSettings) -> None:
         roll.warn_once(
             text, roll.label(node), code="configuration-unchecked", key=f"file {node.id}"
         )
+    return configuration.settings
 
 
 def find_loss_after_start(

@@ -27,7 +27,7 @@ def read_offsets_before_stop(roll: Roll, node: Broker, timeout: float) -> None:
     attempts = 1 if node.id in roll.offsets_before_stop else 2
     for _ in range(attempts):
         try:
-            offsets = _request(roll, node, partitions, timeout)
+            offsets = request_offsets(roll, node, partitions, timeout)
         except RegistryUnavailable as error:
             roll.offsets_before_stop.setdefault(node.id, OffsetsBeforeStop(error=str(error)))
             continue
@@ -39,7 +39,7 @@ def read_offsets_before_stop(roll: Roll, node: Broker, timeout: float) -> None:
             return
 
 
-def _request(
+def request_offsets(
     roll: Roll, node: Broker, partitions: Collection[PartitionId], timeout: float
 ) -> Mapping[PartitionId, int]:
     source = roll.registry.offset_source()
@@ -77,7 +77,7 @@ class OffsetComparison:
             return None
         timeout = self._roll.watch.before_stop.request_timeout_s
         try:
-            offsets = _request(self._roll, self._node, self.pending, timeout)
+            offsets = request_offsets(self._roll, self._node, self.pending, timeout)
         except RegistryUnavailable as error:
             self._error = str(error)
             return None
@@ -133,8 +133,7 @@ class OffsetComparison:
             f"records are missing from {topics}, in partitions that have no other replica "
             f"({directory} fell back from offset {before[largest]} to {offsets[largest]})"
         )
-        was_erasable = node.id in roll.erasable_nodes
-        if was_erasable and roll.settings.needs_confirmation:  # otherwise, nobody read the plan
+        if node.id in roll.erasable_nodes and roll.settings.needs_confirmation:
             text = (
                 f"came back WITHOUT ITS DATA: {reason}. The run continues, because you confirmed a "
                 "plan that warned that the restart may erase its log directory"
@@ -142,8 +141,7 @@ class OffsetComparison:
             key = f"erased {node.id}"
             roll.warn_once(text, roll.label(node), code=LOSES_DATA, key=key, is_urgent=True)
             return None
-        # An erasable directory is the wrong place to restore to, so no step may name it.
-        log_dirs = running_log_dirs(settings) if settings and not was_erasable else ()
+        log_dirs = running_log_dirs(settings) if settings else ()
         old_settings = roll.running_settings.get(node.id)
         removed_dirs = None
         if log_dirs and isinstance(old_settings, RunningSettings):
@@ -157,6 +155,4 @@ class OffsetComparison:
             has_run=True,
             emptied_partition=directory,
             removed_dirs=removed_dirs,
-            old_volumes=roll.hosts[node.id].abandoned_volumes(),
-            was_erasable=was_erasable,
         )

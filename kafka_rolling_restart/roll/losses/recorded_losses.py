@@ -27,6 +27,7 @@ from kafka_rolling_restart.roll.losses.loss_messages import (
     recovery_steps,
     stop_step,
     way_past,
+    why_left_stopped,
 )
 from kafka_rolling_restart.roll.marker import RecordedLoss, RecoveryMarker
 from kafka_rolling_restart.roll.running_settings import read_topic_settings, request_settings
@@ -62,6 +63,11 @@ class RecordedLosses:
         for record in records:
             if record in marker.losses:
                 result = "This run ignores that (--no-configuration-check)"
+            elif record.loss.late_disks:
+                result = (
+                    "Unless you have followed the steps of that run, its logs may have gaps. Make "
+                    "sure that every host waits for its disks at boot"
+                )
             elif record.loss.emptied_partition:
                 result = (
                     "Unless its old log directory was restored, those records are lost. Fix the "
@@ -153,6 +159,8 @@ class RecordedLosses:
 def _describe(record: RecordedLoss) -> str:
     lines = " and ".join(f"`{lost.line}`" for lost in record.loss.lines) or "a line"
     finding = f"its properties file had lost {lines}"
-    if record.loss.emptied_partition:
+    if record.loss.late_disks:
+        finding = why_left_stopped(record.loss)
+    elif record.loss.emptied_partition:
         finding = "it had come back without its data"
     return f"an earlier run ({record.by}) found at {record.at:%Y-%m-%d %H:%M} that {finding}"

@@ -27,6 +27,7 @@ from kafka_rolling_restart.model.verdict import Health, Problem
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.roll import plan
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
+from kafka_rolling_restart.roll.losses.foreseen_losses import find_repairs, with_foreseen_losses
 from kafka_rolling_restart.roll.preflight.credentials import warn_of_expiring_certificates
 from kafka_rolling_restart.roll.preflight.effects import NO_CONNECTION, report_effects
 from kafka_rolling_restart.roll.preflight.findings import (
@@ -75,6 +76,7 @@ def preflight(
     checked = _check_hosts(roll, readings, controller)
     ready = with_certificates(roll, {node.id: checked[node.id] for node in roll.plan})
     ready = with_changes(roll, ready)
+    ready = with_foreseen_losses(roll, ready)
     ready = with_quorum_risks(roll, ready)
     findings = make_findings(
         roll.brokers,
@@ -112,7 +114,7 @@ def preflight(
         )
         if advice := suggest_listener(_unreached_nodes(roll, findings)):
             text += f". {advice}"
-        raise Refused(text, code="preflight-failed")
+        raise Refused(text, code="preflight-failed", suspicions=find_repairs(roll, ready))
     check_leader_election(roll)
     clients.report_plan(roll)
     lockouts.report_plan(roll)

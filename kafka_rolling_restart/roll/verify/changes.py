@@ -26,7 +26,6 @@ from kafka_rolling_restart.rules.controller_settings import (
 )
 
 CHANGES = "setting-changes"
-ERASES_LOG_DIR = ("reboot-loses-data", "stop-loses-data")  # the codes of those warnings
 VERSION = re.compile(r"[\d.]*\d")
 
 
@@ -46,8 +45,6 @@ def with_changes(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readin
         upgrade = _version_change(host)
         changes = [*upgrade, *find_certificate_changes(host.tls)]
         is_compared = False
-        if any(warning.code in ERASES_LOG_DIR for warning in host.warnings):
-            roll.erasable_nodes.add(node.id)
         if host.settings is not None:
             roll.planned_settings[node.id] = host.settings
         if isinstance(running, RunningSettings) and host.settings is not None:

@@ -64,7 +64,8 @@ def find_suspicions(roll: Roll) -> list[Incident]:
         text = f"On {names(nodes)}, check NOW that the properties file is complete"
         steps.append(Instruction(text, place=Place.FIRST))
     if nodes := [node for node in checks if checks[node].is_data_unverified]:
-        reason = _describe_suspicion(roll) or "the offsets were not compared"
+        unchecked = "the offsets or the mounts" if roll.settings.reboot else "the offsets"
+        reason = _describe_suspicion(roll) or f"{unchecked} were not compared"
         summaries.append(f"the data of {names(nodes)} is UNVERIFIED, because {reason}")
         text = (
             f"On {names(nodes)}, NOW check that the log directory still has the old segments of "

@@ -3,7 +3,7 @@
 A broker can join long before it is "back": a task may start it, its start command may keep running,
 or its metrics may be missing. Kafka can make it a leader in that time. So a thread watches each
 broker from its stop until its batch ends, and judges every new process once, by its settings
-(`lost_lines.py`) and by its offsets (`lost_records.py`).
+(`lost_lines.py`), by its disks (`late_disks.py`) and by its offsets (`lost_records.py`).
 
 A broker can also be back long before it responds to those requests. The check then stays in
 ``roll.open_checks``, and `open_checks.py` continues it until the cluster is healthy.
@@ -15,7 +15,9 @@ from dataclasses import dataclass
 
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.changes import DataLoss, RunningSettings, Unreadable
+from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
+from kafka_rolling_restart.roll.losses.late_disks import DiskCheck, note_mounts, wait_for_disks
 from kafka_rolling_restart.roll.losses.leave_stopped import (
     keep_stopped,
     leave_stopped,
@@ -43,9 +45,14 @@ class _Process:
     first_seen_at: float
     registration: Hashable | None  # see `Membership.identity`
     offsets: OffsetComparison
+    disks: DiskCheck
     settings: RunningSettings | None = None
     settings_error: str = ""  # why the last request for them failed
     are_settings_safe: bool = False
+
+    @property
+    def awaits_data_check(self) -> bool:
+        return bool(self.offsets.pending) or self.disks.is_pending
 
 
 class RejoinCheck:
@@ -62,12 +69,14 @@ class RejoinCheck:
         self._has_left = False  # the old process is no longer a member
         self._process: _Process | None = None
         self._has_reported_changes = False
+        self._next_settings: NextSettings | None = None  # after the post-stop tasks
 
     @contextmanager
     def watching(self) -> Iterator[None]:
         """During the block, judge the broker whenever it has joined with a new process. Raises
         `BrokerDown` afterwards if it was left stopped."""
-        if not self._old_settings and self._node.id not in self._roll.offsets_before_stop:
+        noted_ids = {*self._roll.offsets_before_stop, *self._roll.mounts_before_stop}
+        if not self._old_settings and self._node.id not in noted_ids:
             yield
             return
         self._is_watching = True
@@ -90,8 +99,20 @@ class RejoinCheck:
             if self._is_left_stopped:  # a task may have started it again
                 keep_stopped(self._roll, self._node)
             elif self._old_settings:
-                check_file(self._roll, self._node, self._old_settings)
+                self._next_settings = check_file(self._roll, self._node, self._old_settings)
             self.raise_if_left_stopped()
+
+    def note_mounts(self) -> None:
+        """Call this right before --reboot."""
+        note_mounts(self._roll, self._node, self._next_settings)
+
+    def wait_for_disks(self) -> None:
+        """Wait after --reboot. If a disk does not come, leave the broker stopped, which cancels its
+        restart."""
+        if loss := wait_for_disks(self._roll, self._node):
+            with self._lock:
+                if not self._is_left_stopped:
+                    leave_stopped(self._roll, self._node, loss)
 
     def end_cancelled(self, restart: BrokerRestart) -> None:
         """Raise `BrokerDown` for a restart that the watching thread has cancelled. First wait for a
@@ -137,7 +158,7 @@ class RejoinCheck:
                 self._process = self._new_process(registration=None)
             self._roll.open_checks[self._node] = self
             self._judge(self._process)
-            self._wait_for_offsets(self._process)
+            self._wait_for_data_check(self._process)
 
     # After the batch, see `OpenCheck`
 
@@ -152,6 +173,7 @@ class RejoinCheck:
     def warn_if_incomplete(self) -> None:
         process = self._last_process()
         process.offsets.warn_if_incomplete()
+        process.disks.warn_if_incomplete()
         if self.are_settings_unverified:
             text = (
                 f"its settings could not be read after the restart: {process.settings_error}. "
@@ -162,11 +184,12 @@ class RejoinCheck:
 
     @property
     def awaits_response(self) -> bool:
-        return bool(self._last_process().offsets.pending) or self.are_settings_unverified
+        return self._last_process().awaits_data_check or self.are_settings_unverified
 
     @property
     def is_data_unverified(self) -> bool:
-        return self._last_process().offsets.is_incomplete
+        process = self._last_process()
+        return process.offsets.is_incomplete or process.disks.is_pending
 
     @property
     def is_loss_suspected(self) -> bool:
@@ -187,7 +210,9 @@ class RejoinCheck:
 
     def _new_process(self, registration: Hashable | None) -> _Process:
         offsets = OffsetComparison(self._roll, self._node)
-        return _Process(self._roll.clock.now(), registration, offsets)
+        return _Process(
+            self._roll.clock.now(), registration, offsets, DiskCheck(self._roll, self._node)
+        )
 
     def _try_poll(self, _seconds: float) -> None:
         try:
@@ -234,6 +259,7 @@ class RejoinCheck:
     def _find_loss(self, process: _Process, attempts: int) -> DataLoss | None:
         """Request whatever has not been judged about this process yet."""
         loss = self._compare_settings(process, attempts)
+        loss = loss or process.disks.compare(process.settings)
         loss = loss or process.offsets.compare(process.settings)
         is_back = self._node in self._roll.open_checks
         if loss or is_back:  # otherwise, a task may still replace this process
@@ -257,9 +283,9 @@ class RejoinCheck:
             self._has_reported_changes = True
             report_applied_changes(self._roll, self._node, self._old_settings, process.settings)
 
-    def _wait_for_offsets(self, process: _Process) -> None:
+    def _wait_for_data_check(self, process: _Process) -> None:
         clock = self._roll.clock
         until = clock.now() + OFFSETS_WAIT_S
-        while process.offsets.pending and not self._is_left_stopped and clock.now() < until:
+        while process.awaits_data_check and not self._is_left_stopped and clock.now() < until:
             clock.sleep(OFFSETS_POLL_S)
             self._judge(process, attempts=1)

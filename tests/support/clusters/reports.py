@@ -37,10 +37,14 @@ class RunReport:
 
     @property
     def steps(self) -> list[Step]:
-        """The steps in their printed order, which each incident has in full."""
+        """The steps in their printed order, which each incident has in full. Those of a mere
+        suspicion are only in the message."""
         procedures = [[Step(**step) for step in item["steps"]] for item in self.fields["incidents"]]
         assert all(steps == procedures[0] for steps in procedures)
-        return procedures[0] if procedures else []
+        if procedures:
+            return procedures[0]
+        texts = re.split(r"\. \d+\. ", self.message)[1:]
+        return [Step(*re.fullmatch("(.*?)(?:: `([^`]*)`)?", text).groups()) for text in texts]
 
     @property
     def step_commands(self) -> list[str]:

@@ -761,28 +761,6 @@ def test_engine_of_the_stop_command_is_kept_with_its_options():
     queries.send.assert_called_with(ANY, "container", engine, PID)
 
 
-@pytest.mark.parametrize(
-    ("stop", "volume", "is_temporary", "is_abandoned"),
-    [
-        ("podman rm -f", "a" * 64, False, True),
-        ("podman compose down", "a" * 64, False, True),
-        ("podman rm -v -f", "a" * 64, False, False),
-        ("podman compose down -v", "a" * 64, False, False),
-        ("podman stop", "a" * 64, True, False),
-        ("podman rm -f", "named", False, False),
-    ],
-)
-def test_only_an_anonymous_volume_that_is_not_deleted_can_be_attached_again(
-    stop, volume, is_temporary, is_abandoned
-):
-    mount = {"Type": "volume", "Name": volume, "Source": "/volumes/x", "Destination": "/tmp"}
-    commands = (f"ExecStop {stop}", "ExecStart podman run")
-    host = quadlet_host(commands=commands, mounts=[mount], is_temporary=is_temporary)
-    host.preflight(jvm=None)
-
-    assert host.abandoned_volumes() == ((f"{volume}:/tmp",) if is_abandoned else ())
-
-
 def test_failed_inspection_is_reported_as_a_failure():
     shell = quadlet_shell()
     run = shell.run
@@ -796,14 +774,6 @@ def test_failed_inspection_is_reported_as_a_failure():
 
     failure = Unchecked("the container's volumes", "timed out", is_failure=True)
     assert failure in host_of(shell).preflight(None).unchecked
-
-
-def test_container_that_is_kept_leaves_no_volume_behind():
-    mount = {"Type": "volume", "Name": "a" * 64, "Source": "/volumes/x", "Destination": "/tmp"}
-    host = quadlet_host(commands=("ExecStop podman stop", "ExecStart podman start"), mounts=[mount])
-    host.preflight(jvm=None)
-
-    assert host.abandoned_volumes() == ()
 
 
 @pytest.mark.parametrize(

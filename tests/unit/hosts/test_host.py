@@ -103,6 +103,7 @@ def test_preflight_detects_a_broken_configuration_and_changed_files(has_tasks: b
         PROCESS_QUERY: (0, process_response(age_s=503)),
         query_script("settings", 77): (0, "set log.dirs=/data\nend"),
         query_script("disk_space", 77, "/data"): (0, "blocks 4096 100 50 50 ./data\nend"),
+        query_script("log_mounts", "", 77, "/data"): (0, "clock 1\npath /data\nend"),
         CONFIGURATION_QUERY: (
             0,
             f"check_begun\n{rejection}\ncheck_finished\nmark 1\nend",

@@ -27,6 +27,7 @@ RESPONSES_AS_OWNER = {
         "\nend", "\nnewest 1764036000 /etc/kafka/server.properties\nend"
     ),
     "disk_space": "blocks 4096 100 1 1 ./data\nend",
+    "log_mounts": "clock 1\npath /data\nmount 254:0 ext4 /\nend",
 }
 RESPONSE_AS_SSH_USER = "mark 1\nlacks_access yes\nunchecked its properties file cannot be read\nend"
 

@@ -1,5 +1,6 @@
 """The roll stops if, and only if, a broker comes back without its data."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -385,49 +386,17 @@ def test_later_runs_are_refused_until_the_broker_is_back():
     assert marker.read(world.lock.marker) == []
 
 
-def unattended_run_with_warning(code, world):
-    warn_in_plan(world, code)
-
-    def skip_confirmation():
-        world.roll.settings = replace(world.roll.settings, no_confirm=True)
-
-    world.after_preflight = skip_confirmation
-    return world
-
-
-@pytest.mark.parametrize("code", ["reboot-loses-data", "stop-loses-data"])
-def test_warning_that_nobody_confirmed_does_not_accept_the_loss(code):
-    world = unattended_run_with_warning(code, single_replica_cluster(offset_after_restart=0))
-
-    steps = "\n".join(assert_first_broker_is_left_stopped(world).steps)
-
-    assert "probably DELETED" in steps
-    assert "Set aside" not in steps
-
-
-@pytest.mark.parametrize(
-    ("replicas", "offset"), [(1, OLD_OFFSET), (3, 0)], ids=["directory survives", "replicated"]
-)
-def test_unattended_run_finishes_despite_the_warning_if_no_record_is_lost(replicas, offset):
-    world = FileWorld(OPERATOR_FILE, OPERATOR_FILE, replication_factor=replicas)
-    world.high_watermark_of = lambda server: offset if was_restarted(server) else OLD_OFFSET
-
-    assert unattended_run_with_warning("stop-loses-data", world).run().exit_code == 0
-
-
-def test_steps_attach_the_old_volumes_and_the_marker_keeps_them():
+def test_steps_attach_the_old_volumes_that_an_earlier_version_has_recorded():
     volumes = (f"{'a' * 64}:/data/1", f"{'b' * 64}:/data/2")
-    world = single_replica_cluster(offset_after_restart=0)
-    world.hosts[0].abandoned_volumes = lambda: volumes
+    entry = {"id": 1, "host": "n1", "role": "broker", "at": "2026-01-01T00:00:00+00:00", "by": "me"}
+    lost = {"path": ",".join(volumes), "emptied": "topic-0"}
+    (record,) = marker.read(json.dumps([{**entry, "loses_data": True, "lost": lost}]))
 
-    ending = assert_first_broker_is_left_stopped(
-        unattended_run_with_warning("stop-loses-data", world)
-    )
+    steps = recovery_steps([], {record.node: record.loss}, lambda _node: "up", election="")
 
-    steps = "\n".join(ending.steps)
-    assert "Do NOT prune" in ending.steps[0]
-    assert f"--volume={volumes[0]} --volume={volumes[1]}" in steps
-    assert "Set aside" not in steps
-    assert world.hosts[0].start_by_hand not in steps
-    (record,) = marker.read(world.lock.marker)
-    assert record.loss.old_volumes == volumes
+    text = "\n".join(step.text for step in steps)
+    assert "Do NOT prune" in steps[0].text
+    assert f"--volume={volumes[0]} --volume={volumes[1]}" in text
+    assert "Set aside" not in text
+    assert not any(step.command for step in steps)
+    assert marker.read(marker.text_of([], losses=[record])) == [record]

@@ -1,0 +1,45 @@
+"""The steps for a stopped node whose disk was mounted late. `hosts/mounts.py` explains the harm."""
+
+from datetime import datetime, timezone
+
+from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.mounts import LateDisks
+from kafka_rolling_restart.text import quoted
+
+
+def mount_disks(node: Broker, disks: LateDisks) -> str:
+    return (
+        f"If the disk is not mounted at {', '.join(disks.points)} on {node.host}, mount it, and "
+        "make sure that /etc/fstab lists it"
+    )
+
+
+def require_mounts(disks: LateDisks) -> str:
+    return (
+        f"On every host, add `RequiresMountsFor={' '.join(disks.points)}` to the [Unit] section of "
+        "the unit that starts Kafka, and run `systemctl daemon-reload`"
+    )
+
+
+def close_gaps(node: Broker, disks: LateDisks) -> list[str]:
+    """Return the steps for a node that may have run below these disks."""
+    if not node.is_broker:
+        return []
+    search = "Those have a *.log file that has changed since the reboot"
+    if disks.since_s is not None:
+        since = datetime.fromtimestamp(disks.since_s, timezone.utc).strftime(
+            "%Y-%m-%d %H:%M:%S UTC"
+        )
+        points = " ".join(map(quoted, disks.points))
+        search = f"As root, list them with `find {points} -name '*.log' -newermt '{since}'`"
+    return [
+        f"If {node} has run below the disk, find the partitions that got new segments on it "
+        f"meanwhile, because their logs have a gap. {search}",
+        "Move the directories of those partitions (such as TOPIC-0) out of the log directory, so "
+        f"that {node} replicates them again from a broker without a gap, and delete "
+        ".kafka_cleanshutdown there. Never move __cluster_metadata-0. If a partition has no "
+        "in-sync replica on another broker, move only its new segments",
+        f"Keep what you have moved on {node.host}, and the directory below the mount point. If a "
+        "partition has no other in-sync replica, they have the only copy of its latest records, "
+        "and its consumers may have reset their offsets. A bind mount of / shows the hidden files",
+    ]

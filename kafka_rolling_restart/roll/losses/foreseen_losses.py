@@ -1,0 +1,145 @@
+"""Refuse a stop if it is known beforehand that the restart loses records.
+
+- A disk has been mounted over the running broker, see `hosts/mounts.py`.
+- The plan warns that the restart may erase a log directory, the broker has the only replica of a
+  partition with records, and nobody confirms that plan. This is checked again before the stop.
+"""
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+from kafka_rolling_restart.errors import EndedEarly, RegistryUnavailable
+from kafka_rolling_restart.hosts.base import Readiness
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
+from kafka_rolling_restart.model.broker import Broker, names
+from kafka_rolling_restart.model.changes import OffsetsBeforeStop
+from kafka_rolling_restart.model.severity import SKIP_CHECK
+from kafka_rolling_restart.model.traffic import PartitionId
+from kafka_rolling_restart.model.verdict import Problem
+from kafka_rolling_restart.roll.losses.disk_steps import close_gaps, require_mounts
+from kafka_rolling_restart.roll.losses.loss_messages import (
+    LOSES_DATA,
+    election_command,
+    election_steps,
+    name_topics,
+)
+from kafka_rolling_restart.roll.losses.lost_records import request_offsets
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.rules.offsets import find_single_replicas
+
+ERASES_LOG_DIR = ("reboot-loses-data", "stop-loses-data")  # the codes of those warnings
+
+
+def with_foreseen_losses(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readiness]:
+    """Return what the preflight found on each host, with a problem added for each such loss."""
+    for node_id, host in ready.items():
+        if any(warning.code in ERASES_LOG_DIR for warning in host.warnings):
+            roll.erasable_nodes.add(node_id)
+    erasures = _find_erasures(roll)
+    judged = {}
+    for node_id, host in ready.items():
+        texts = filter(None, [_describe_covering_disks(host), erasures.get(node_id)])
+        problems = tuple(Problem(text, code=LOSES_DATA, is_urgent=True) for text in texts)
+        if roll.settings.no_configuration_check:
+            judged[node_id] = replace(host, warnings=(*host.warnings, *problems))
+        else:
+            judged[node_id] = replace(host, problems=(*host.problems, *problems))
+    return judged
+
+
+# A disk that lies over a running broker
+
+
+def _describe_covering_disks(host: Readiness) -> str:
+    if host.covering_disks is None:
+        return ""
+    points = ", ".join(host.covering_disks.points)
+    return (
+        f"the restart would LOSE DATA: a disk was mounted at {points} after the node had started, "
+        "so its logs are partly on that disk, and partly below it. After an ordinary restart, they "
+        "would have gaps"
+    )
+
+
+def find_repairs(roll: Roll, ready: Mapping[int, Readiness]) -> list[Incident]:
+    """Return the steps for the first node with such a disk. Nobody is paged, because the node has
+    all its records for as long as it runs."""
+    disks = {node: late for node in roll.plan if (late := ready[node.id].covering_disks)}
+    if not disks or roll.settings.no_configuration_check:
+        return []
+    node, *others = disks
+    host = roll.hosts[node.id]
+    fixes = [require_mounts(disks[node]), *close_gaps(node, disks[node])]
+    steps = [
+        Instruction(
+            f"Once no partition is under-replicated, stop {node}",
+            host.stop_by_hand,
+            Place.STOP,
+            (node.id,),
+        ),
+        *(Instruction(text, place=Place.FIX) for text in fixes),
+        Instruction(f"Only then, start {node}", host.start_by_hand, Place.START, (node.id,)),
+        *election_steps(election_command(roll.registry, roll.settings.command_config)),
+    ]
+    if others:
+        text = f"Once it is back in the ISR, run this command again for the steps for {others[0]}"
+        steps.append(Instruction(text, place=Place.LAST))
+    summary = (
+        f"do not restart {names(list(disks))} without the steps below, which save the records. To "
+        f"accept the loss instead, {SKIP_CHECK}"
+    )
+    return [Incident(Kind.DATA_LOSS, LOSES_DATA, summary, (node.id,), tuple(steps))]
+
+
+# A log directory that the restart may erase
+
+
+def require_consent_to_erase(roll: Roll, node: Broker) -> None:
+    """Raise `EndedEarly` for such a loss, by the offsets that the gate has just requested."""
+    if _lacks_consent(roll, node.id):
+        offsets = roll.offsets_before_stop.get(node.id, OffsetsBeforeStop()).offsets
+        if text := _describe_erasure(roll.watch.single_replicas.get(node.id, ()), offsets):
+            raise EndedEarly(f"{node} was not stopped: {text}", code=LOSES_DATA)
+
+
+def _lacks_consent(roll: Roll, node_id: int) -> bool:
+    is_unattended = roll.settings.no_confirm and not roll.settings.no_configuration_check
+    return is_unattended and node_id in roll.erasable_nodes
+
+
+def _find_erasures(roll: Roll) -> dict[int, str]:
+    ids = [node.id for node in roll.plan if _lacks_consent(roll, node.id)]
+    placement = None
+    with suppress(RegistryUnavailable):  # the gate does not let a stop through without it
+        placement = roll.watch.placement() if ids else None
+    if placement is None:
+        return {}
+
+    def judge(node_id: int, partitions: Collection[PartitionId]) -> str:
+        timeout_s = roll.watch.before_stop.request_timeout_s
+        try:
+            offsets = request_offsets(roll, roll.brokers[node_id], partitions, timeout_s)
+        except RegistryUnavailable:
+            offsets = {}
+        return _describe_erasure(partitions, offsets)
+
+    single_replicas = find_single_replicas(placement, ids)
+    calls = {key: partial(judge, key, value) for key, value in single_replicas.items() if value}
+    return dict(roll.clock.in_parallel(calls))
+
+
+def _describe_erasure(
+    partitions: Collection[PartitionId], offsets: Mapping[PartitionId, int]
+) -> str:
+    """A partition whose offset is unknown is treated as having records."""
+    topics = sorted({partition.topic for partition in partitions if offsets.get(partition) != 0})
+    if not topics:
+        return ""
+    return (
+        "the restart may DELETE RECORDS: the plan warns that it may erase a log directory, and the "
+        f"broker has the only replica of partitions in {name_topics(topics)}. Add replicas, or "
+        "move the data to a persistent disk. To accept the loss, run without --no-confirm and "
+        f"confirm the plan, or {SKIP_CHECK}"
+    )

@@ -1,0 +1,156 @@
+"""After --reboot, no broker keeps running below the mount point of its disk."""
+
+from dataclasses import replace
+
+import pytest
+
+from kafka_rolling_restart.errors import ExitStatus, Refused, SshError
+from kafka_rolling_restart.incident import Kind
+from kafka_rolling_restart.roll import marker
+from tests.simulation.cli_world import CliWorld
+from tests.simulation.clock import FOREVER
+from tests.simulation.machine import Disk
+from tests.simulation.schedule import KRAFT, ZOOKEEPER, BrokerBehaviour, Schedule, TaskBehaviour
+from tests.support.readers.last_lines import steps_of_error
+from tests.support.samples.properties_files import OPERATOR_FILE
+from tests.support.worlds.file_world import LOSES_DATA, FileWorld
+from tests.support.worlds.single_restart import raising
+
+REBOOT = TaskBehaviour(duration_s=20, reboots=True)
+ENABLED = BrokerBehaviour(restarts_on_crash=True)  # its host starts it at boot
+DISABLED = BrokerBehaviour()
+
+
+def with_disks(world, delay_s, **options):
+    for server in world.servers:
+        world.machine_of(server).disk = Disk(delay_s, **options)
+    return world
+
+
+def cluster(broker, delay_s, registry=KRAFT, **disk):
+    world = FileWorld(
+        OPERATOR_FILE,
+        OPERATOR_FILE,
+        brokers=(broker,) * 3,
+        registry=registry,
+        post_stop=REBOOT,
+        replication_factor=3,
+        unhealthy_time_limit_s=120,
+    )
+    return with_disks(world, delay_s, **disk)
+
+
+def assert_only_the_first_is_left_stopped(world):
+    result = world.run()
+
+    assert (result.exit_code, world.ending.code) == (ExitStatus.BROKER_DOWN, LOSES_DATA)
+    assert [incident.kind for incident in world.outcome.incidents] == [Kind.DATA_LOSS]
+    assert "not mounted at /data in time" in world.ending.message
+    assert world.ending.commands == ()
+    assert set(world.stopped_ids) == {1}
+    assert result.eventually_up & {1, 2, 3} == {2, 3}
+    return world.ending
+
+
+@pytest.mark.parametrize("registry", [KRAFT, ZOOKEEPER])
+@pytest.mark.parametrize("delay_s", [0.1, 35, FOREVER], ids=["before the login", "late", "never"])
+def test_broker_that_boots_before_its_disk_is_left_stopped(registry, delay_s):
+    ending = assert_only_the_first_is_left_stopped(cluster(ENABLED, delay_s, registry))
+
+    assert "has started without that disk" in ending.message
+    assert "RequiresMountsFor=/data" in ending.text
+    assert "find /data -name '*.log' -newermt" in ending.text
+    assert "properties file" not in ending.text
+
+
+def test_start_waits_for_the_disk_without_a_warning():
+    world = cluster(DISABLED, delay_s=35)
+
+    assert world.run_quietly() == (0, "")
+    for server in world.servers[:3]:
+        assert server.jvm.started_at > world.machine_of(server).disk.mounted_at > 0
+
+
+def test_broker_is_not_started_if_its_disk_never_comes():
+    world = cluster(DISABLED, FOREVER)
+
+    ending = assert_only_the_first_is_left_stopped(world)
+
+    assert len(world.servers[0].jvms) == 1
+    assert "came back" not in world.output
+    assert "new segments" not in ending.text
+
+
+def test_locks_are_not_judged_if_the_old_process_showed_none():
+    assert cluster(ENABLED, delay_s=0, shows_locks=False).run_quietly() == (0, "")
+    assert_only_the_first_is_left_stopped(cluster(ENABLED, FOREVER, shows_locks=False))
+
+
+def test_disk_that_a_command_gives_up_is_not_awaited():
+    world = cluster(ENABLED, FOREVER)
+    note_stop = world.on_stop_command
+
+    def unmount(server):
+        note_stop(server)
+        world.machine_of(server).disk.mounted_at = FOREVER
+
+    world.on_stop_command = unmount
+
+    assert world.run_quietly() == (0, "")
+
+
+def test_directory_that_has_left_log_dirs_is_not_judged():
+    world = cluster(ENABLED, FOREVER)
+    world.in_file = {**OPERATOR_FILE, "log.dirs": "/var/lib/kafka"}
+
+    assert world.run().exit_code == 0
+
+
+@pytest.mark.parametrize(("failures", "exit_code"), [(15, ExitStatus.BROKER_DOWN), (10_000, 0)])
+def test_unanswered_query_is_repeated_and_is_no_missing_disk(failures, exit_code):
+    world = cluster(ENABLED, delay_s=0.1)
+    host = world.hosts[0]
+    responses = iter([raising(SshError("timed out"))] * failures)
+    read = host.read_mounts_again
+    host.read_mounts_again = lambda disks, pid: next(responses, read)(disks, pid)
+    for server in world.servers[1:]:
+        world.machine_of(server).disk = None
+
+    assert world.run().exit_code == exit_code
+    assert ("could not verify that it runs on the disk" in world.output) == (exit_code == 0)
+
+
+def test_process_with_an_offline_log_directory_is_not_taken_for_one_below_its_disk():
+    world = cluster(ENABLED, delay_s=0)
+    host = world.hosts[0]
+    read = host.read_mounts_again
+    host.read_mounts_again = lambda disks, pid: replace(read(disks, pid), locks=())
+
+    assert world.run().exit_code == 0
+    assert "does not hold a lock" in world.output
+
+
+def cli_cluster(delay_s):
+    return with_disks(CliWorld(Schedule(brokers=(ENABLED,) * 3, post_stop=REBOOT)), delay_s)
+
+
+def test_later_run_repeats_the_steps_for_the_disk():
+    world = cli_cluster(FOREVER)
+    assert world.run_cli("--reboot").exit_code == ExitStatus.BROKER_DOWN
+
+    with pytest.raises(Refused, match="not mounted at /data in time") as refusal:
+        world.run_cli()
+
+    steps = "\n".join(steps_of_error(refusal.value))
+    assert "RequiresMountsFor=/data" in steps
+    assert "new segments" in steps
+    assert "Set aside" not in steps  # that would be the disk's own directory
+
+    world.machines[0].disk = Disk()
+    world.restart_by_hand(1)
+    assert world.run_cli("--skip=3").exit_code == 0
+    assert marker.read(world.lock.marker) == []
+
+
+def test_no_configuration_check_skips_the_checks_of_the_disks():
+    assert cli_cluster(FOREVER).run_cli("--reboot", "--no-configuration-check").exit_code == 0
