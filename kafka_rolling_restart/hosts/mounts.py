@@ -6,6 +6,7 @@ segments on the disk. After its next start, those logs have a gap. `mounts.sh` r
 `roll/losses/late_disks.py` has the checks around a reboot.
 """
 
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import pairwise
 
@@ -62,6 +63,7 @@ def parse_mounts(output: str, directories: Sequence[str]) -> LogMounts:
             continue
         # the innermost mount, and of several at one point, the last
         device, kind, point = max(reversed(above), key=lambda fields: len(fields[-1]))
+        point = re.sub(r"\\([0-7]{3})", lambda escape: chr(int(escape[1], 8)), point)
         is_covered = ("covered", path) in pairs
         mounts.append(LogMount(directory, path, point, _device(device, 10), kind, is_covered))
     locks = tuple(_device(value, 16) for key, value in pairs if key == "lock")
@@ -88,6 +90,18 @@ def find_covering_disks(mounts: LogMounts, jvm: Jvm) -> LateDisks | None:
     return LateDisks(tuple(dict.fromkeys(disk.point for disk in covered)), started_s)
 
 
+def describe_unseen_covering(mounts: LogMounts, obstacle: str) -> str:
+    """Return why a disk may lie over the process unnoticed, or "". ``obstacle`` keeps the login
+    from seeing its open files, but everybody sees its locks."""
+    unlocked = [disk for disk in mounts.disks if disk.device not in mounts.locks]
+    if not (obstacle and mounts.locks and unlocked):
+        return ""
+    return (
+        f"the node holds no lock on the disk at {unlocked[0].point}. If that disk was mounted "
+        f"after its start, a restart LOSES DATA, but that cannot be verified: {obstacle}"
+    )
+
+
 def find_boot_risks(
     node: HostedNode, mounts: LogMounts, unit: str, needs_format: bool
 ) -> Iterator[Problem]:
@@ -97,9 +111,8 @@ def find_boot_risks(
     types = {disk.point: disk.type for disk in mounts.disks}
     if not types:
         return
-    pairs = parse(
-        node.queries.send(QUERY_TIMEOUT_S, "boot_order", node.profile.program, unit, *types)
-    )
+    arguments = (node.profile.owner, node.profile.program, unit, *types)
+    pairs = parse(node.owner_queries.send(QUERY_TIMEOUT_S, "boot_order", *arguments))
     if not pairs:
         raise SshError("the host did not report its boot order", code="process-check-failed")
     starts_empty = not needs_format or "formats" in dict(pairs)

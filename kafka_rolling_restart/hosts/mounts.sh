@@ -1,12 +1,13 @@
 # shellcheck shell=sh
 # The queries about the mounts that hold a node's log directories, see `mounts.py`. This follows `look.sh`.
 
-# say_mounts_above PATH: the device, the type and the mount point of each mount on the way to a path
+# say_mounts_above PATH: the device, the type and the mount point of each mount on the way to a path. The
+# mount point keeps its octal escapes.
 say_mounts_above() {
     escaped=$(say "$1" | sed 's/\\/\\134/g; s/ /\\040/g') # as in the table
     say "$mount_table" | while read -r _ _ device _ point others; do
         others=${others#* - }
-        case $escaped/ in "${point%/}"/*) say mount "$device" "${others%% *}" "$(printf %b "$point")" ;; esac
+        case $escaped/ in "${point%/}"/*) say mount "$device" "${others%% *}" "$point" ;; esac
     done
 }
 
@@ -24,7 +25,6 @@ list_covered() {
 # log_mounts OWNER PID DIRECTORY...: where each directory is, and the devices on which a process holds locks.
 # PID may be 0. Only `covered`, and links in private directories, need the privileges of the owner.
 log_mounts() {
-    # shellcheck disable=SC2034 # for `as_owner`
     owner=$1
     pid=$2
     shift 2
@@ -39,13 +39,14 @@ log_mounts() {
     done
 } 2> /dev/null
 
-# boot_order PROGRAM UNIT MOUNT_POINT...: what a boot does with each mount, and with the unit that runs PROGRAM.
+# boot_order OWNER PROGRAM UNIT MOUNT_POINT...: what a boot does with each mount, and with the unit that runs PROGRAM.
 # This also follows `start_check.sh`. Without systemd, there is no `point`.
 boot_order() {
-    find_owner "/proc/$$"
-    ! formats_at_start "$1" "$2" || say formats yes
-    [ -z "$2" ] || say unit_after "$(systemctl show -p After "$2.service" | cut -d = -f 2-)"
-    shift 2
+    # shellcheck disable=SC2034 # for `as_owner`
+    owner=$1
+    ! formats_at_start "$2" "$3" || say formats yes
+    say unit_after "$([ -z "$3" ] || systemctl show -p After "$3.service" | cut -d = -f 2-)"
+    shift 3
     for point; do
         shown=$(systemctl show -p FragmentPath -p Before "$point") || continue
         say point "$point"

@@ -27,7 +27,12 @@ from kafka_rolling_restart.hosts.facts import (
     volatile_dirs,
     was_file_read,
 )
-from kafka_rolling_restart.hosts.mounts import find_boot_risks, find_covering_disks, read_mounts
+from kafka_rolling_restart.hosts.mounts import (
+    describe_unseen_covering,
+    find_boot_risks,
+    find_covering_disks,
+    read_mounts,
+)
 from kafka_rolling_restart.hosts.node import HostedNode
 from kafka_rolling_restart.hosts.probing import Prober
 from kafka_rolling_restart.hosts.process import check_node
@@ -155,12 +160,11 @@ class HostPreflight:
         log_dir_warnings, skipped = self._check_log_dirs(visible_jvm, profile)
         warnings += log_dir_warnings
         unchecked += skipped
-        covering_disks = None
-        try:
-            covering_disks, boot_risks = self._check_mounts(visible_jvm, profile, units, process)
-            warnings += boot_risks
-        except SshError:
-            unchecked.append(Unchecked(LOG_DIRS, UNMEASURED_DIRS, is_failure=True))
+        covering_disks, boot_risks, skipped = self._check_mounts(
+            visible_jvm, profile, units, process
+        )
+        warnings += boot_risks
+        unchecked += skipped
 
         change = None
         if self._paths and jvm is not None:
@@ -336,20 +340,29 @@ class HostPreflight:
 
     def _check_mounts(
         self, jvm: Jvm | None, profile: Profile, units: _Units, process: HostProcess
-    ) -> tuple[LateDisks | None, list[Problem]]:
-        """Return the disks that lie over the running process, and the warnings for --reboot."""
+    ) -> tuple[LateDisks | None, list[Problem], list[Unchecked]]:
+        """Return the disks that lie over the running process, the warnings for --reboot, and what
+        was skipped. Never raises."""
         if jvm is None or jvm.pid is None:
-            return None, []
+            return None, [], []
         node = replace(self._node, profile=profile)
-        mounts = read_mounts(node, profile.data_dirs, jvm.pid)
+        covering_disks = None
         warnings = []
-        if node.reboots:
-            service = process.lookalike_units.get(jvm.pid, "").removesuffix(SERVICE)
-            unit = units.start_name if units.start_unit else service
-            # the entry points of most images format an empty directory
-            needs_format = profile.is_kraft and not node.container.exists
-            warnings = list(find_boot_risks(node, mounts, unit, needs_format))
-        return find_covering_disks(mounts, jvm), warnings
+        skipped = []
+        try:
+            mounts = read_mounts(node, profile.data_dirs, jvm.pid)
+            covering_disks = find_covering_disks(mounts, jvm)
+            if reason := describe_unseen_covering(mounts, self._owner_queries.obstacle):
+                skipped.append(Unchecked(LOG_DIRS, reason, is_failure=True))
+            if node.reboots:
+                service = process.lookalike_units.get(jvm.pid, "").removesuffix(SERVICE)
+                unit = units.start_name if units.start_unit else service
+                # the entry points of most images format an empty directory
+                needs_format = profile.is_kraft and not node.container.exists
+                warnings = list(find_boot_risks(node, mounts, unit, needs_format))
+        except SshError:
+            skipped.append(Unchecked(LOG_DIRS, UNMEASURED_DIRS, is_failure=True))
+        return covering_disks, warnings, skipped
 
     def _unmeasured(self, output: str) -> Unchecked:
         """Explain a response that lacks the file system of a log directory."""

@@ -443,8 +443,8 @@ class Machine(StrictAttributes):
             if is_mounted and path.startswith(DATA_DIR):
                 yield f"mount 259:17 xfs {DATA_DIR}"
 
-    def _boot_order(self, _server: Server, _program: str, _unit: str, point: str) -> Iterator[str]:
-        yield from (f"point {point}", "Before local-fs.target umount.target", "fstab defaults")
+    def _boot_order(self, _server: Server, *_arguments: str) -> Iterator[str]:
+        yield from (f"point {DATA_DIR}", "Before local-fs.target umount.target", "fstab defaults")
 
     def _installed(self, server: Server, *_arguments: str) -> Iterator[str]:
         yield f"version {server.installed_version}"

@@ -9,7 +9,7 @@ import time
 from contextlib import closing, contextmanager
 
 import pytest
-from kafka import KafkaAdminClient
+from kafka import KafkaAdminClient, TopicPartition
 
 from tests.lab.command import ExitCode
 from tests.lab.daemon import wait_for
@@ -73,7 +73,7 @@ def node(fleet):
     system.run(f"rm -rf {node.data}/data /{UNITS}/slow.service /{UNITS}/ssh.service.d")
     system.run(f"mv {SPARE_DISK}/data {node.data}; rm -rf {SPARE_DISK}/*")
     fleet.clear_faults()
-    fleet.roll("--broker-ids=2", "--skip=1")  # an empty plan removes the record of a loss
+    assert fleet.roll("--skip=3").exit_code == 0  # an empty plan removes the record of a loss
 
 
 @contextmanager
@@ -99,7 +99,7 @@ def topic_on(fleet, replicas):
 def keeping_every_record(fleet):
     """Write records during the block, and then read them back from broker 2."""
     producer = Producer(fleet.bootstrap.split(","), TOPIC)
-    with topic_on(fleet, [2, 1, 3]), on_the_bridge(), producer:
+    with on_the_bridge(), producer:
         time.sleep(3)
         yield
         wait_for("broker 2 leads", lambda: elect(fleet) == 2, timeout=90)
@@ -161,6 +161,7 @@ def test_broker_that_boots_before_its_disk_is_stopped_and_the_steps_keep_every_r
 
     with (
         temporarily_edited(fleet.systems[3].root / "etc/sudoers.d/ops", lambda _text: full_sudo),
+        topic_on(fleet, [2, 1, 3]),
         keeping_every_record(fleet),
     ):
         result = roll(fleet, "--broker-ids=2,3", AS_JSON)
@@ -226,24 +227,39 @@ def test_plan_warns_urgently_about_a_disk_that_was_mounted_by_hand(fleet, node):
     assert not warns()
 
 
-def test_disk_over_a_running_broker_is_refused_and_the_steps_keep_every_record(fleet, node):
+def add_replica(fleet):
+    def is_in_sync():
+        return len(admin.describe_topics([TOPIC])[0]["partitions"][0]["isr_nodes"]) == 2
+
+    with admin_of(fleet) as admin:
+        admin.alter_partition_reassignments({TopicPartition(TOPIC, 0): [2, 1]})
+        wait_for("the new replica is in the ISR", is_in_sync, timeout=60)
+
+
+@pytest.mark.parametrize("replicas", [[2, 1], [2]], ids=["replicated", "single replica"])
+def test_disk_over_a_running_broker_is_refused_and_the_steps_keep_every_record(
+    fleet, node, replicas
+):
     format_at_start(node)
-    with keeping_every_record(fleet):
+    with topic_on(fleet, replicas):
         node.system.run(f"systemctl stop kafka; umount {node.data}; systemctl start kafka")
         fleet.wait_healthy()
-        mount_disk(node)
-        time.sleep(3)
-        invocation = node.invocation
+        wait_for("broker 2 leads", lambda: elect(fleet) == 2, timeout=90)
+        with keeping_every_record(fleet):
+            mount_disk(node)
+            time.sleep(3)
+            invocation = node.invocation
 
-        result = fleet.roll(AS_JSON)
+            result = fleet.roll(AS_JSON)
 
-        print(result.stderr)
-        assert result.exit_code == ExitCode.REFUSED
-        assert f"[{LOSES_DATA}]" in result.stderr
-        assert node.invocation == invocation
-        report = report_of(result)
-        assert report.incidents == []
-        assert follow_steps(fleet, node, report) == {f"{TOPIC}-0"}
+            print(result.stderr)
+            assert result.exit_code == ExitCode.REFUSED
+            assert f"[{LOSES_DATA}]" in result.stderr
+            assert node.invocation == invocation
+            report = report_of(result)
+            assert report.incidents == []
+            moved = follow_steps(fleet, node, report, reassign=lambda: add_replica(fleet))
+            assert moved == {f"{TOPIC}-0"}
 
     assert fleet.roll("--dry-run", "--quiet").output == ""
 

@@ -39,7 +39,9 @@ def close_gaps(node: Broker, disks: LateDisks) -> list[str]:
         f"that {node} replicates them again from a broker without a gap, and delete "
         ".kafka_cleanshutdown there. Never move __cluster_metadata-0. If a partition has no "
         "in-sync replica on another broker, move only its new segments",
-        f"Keep what you have moved on {node.host}, and the directory below the mount point. If a "
-        "partition has no other in-sync replica, they have the only copy of its latest records, "
-        "and its consumers may have reset their offsets. A bind mount of / shows the hidden files",
+        f"If {node} has several log directories, and now has a partition in two of them, move the "
+        "copy that is not on this disk out too. Kafka does not start with two copies",
+        f"Keep what you have moved on {node.host}, and the directory below the mount point, which "
+        "a bind mount of / shows. For a partition without another in-sync replica, they have the "
+        "only copy of the latest records. These steps do not restore those, so check its consumers",
     ]

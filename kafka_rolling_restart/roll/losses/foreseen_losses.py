@@ -5,7 +5,7 @@
   partition with records, and nobody confirms that plan. This is checked again before the stop.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -14,9 +14,7 @@ from kafka_rolling_restart.errors import EndedEarly, RegistryUnavailable
 from kafka_rolling_restart.hosts.base import Readiness
 from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
 from kafka_rolling_restart.model.broker import Broker, names
-from kafka_rolling_restart.model.changes import OffsetsBeforeStop
 from kafka_rolling_restart.model.severity import SKIP_CHECK
-from kafka_rolling_restart.model.traffic import PartitionId
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll.losses.disk_steps import close_gaps, require_mounts
 from kafka_rolling_restart.roll.losses.loss_messages import (
@@ -27,7 +25,7 @@ from kafka_rolling_restart.roll.losses.loss_messages import (
 )
 from kafka_rolling_restart.roll.losses.lost_records import request_offsets
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.rules.offsets import find_single_replicas
+from kafka_rolling_restart.rules.offsets import SingleReplicas, find_single_replicas
 
 ERASES_LOG_DIR = ("reboot-loses-data", "stop-loses-data")  # the codes of those warnings
 
@@ -72,9 +70,14 @@ def find_repairs(roll: Roll, ready: Mapping[int, Readiness]) -> list[Incident]:
     node, *others = disks
     host = roll.hosts[node.id]
     fixes = [require_mounts(disks[node]), *close_gaps(node, disks[node])]
+    replicate = (
+        f"If {node} has the only replica of any partition, first add a replica on another broker, "
+        "with kafka-reassign-partitions.sh. It serves all its records only until it is stopped"
+    )
     steps = [
+        Instruction(replicate, place=Place.BEFORE_FIX),
         Instruction(
-            f"Once no partition is under-replicated, stop {node}",
+            f"Once all replicas are in the ISR, stop {node}",
             host.stop_by_hand,
             Place.STOP,
             (node.id,),
@@ -96,12 +99,17 @@ def find_repairs(roll: Roll, ready: Mapping[int, Readiness]) -> list[Incident]:
 # A log directory that the restart may erase
 
 
-def require_consent_to_erase(roll: Roll, node: Broker) -> None:
-    """Raise `EndedEarly` for such a loss, by the offsets that the gate has just requested."""
-    if _lacks_consent(roll, node.id):
-        offsets = roll.offsets_before_stop.get(node.id, OffsetsBeforeStop()).offsets
-        if text := _describe_erasure(roll.watch.single_replicas.get(node.id, ()), offsets):
-            raise EndedEarly(f"{node} was not stopped: {text}", code=LOSES_DATA)
+def require_consent_to_erase(roll: Roll, nodes: Sequence[Broker], timeout_s: float) -> None:
+    """Raise `EndedEarly` for such a loss, by the placement that the gate has just read. The offsets
+    are requested again, because those of an earlier round must not allow the stop."""
+    single_replicas = {
+        node.id: roll.watch.single_replicas[node.id]
+        for node in nodes
+        if _lacks_consent(roll, node.id)
+    }
+    for node_id, text in _describe_erasures(roll, single_replicas, timeout_s).items():
+        if text:
+            raise EndedEarly(f"{roll.brokers[node_id]} was not stopped: {text}", code=LOSES_DATA)
 
 
 def _lacks_consent(roll: Roll, node_id: int) -> bool:
@@ -109,31 +117,36 @@ def _lacks_consent(roll: Roll, node_id: int) -> bool:
     return is_unattended and node_id in roll.erasable_nodes
 
 
-def _find_erasures(roll: Roll) -> dict[int, str]:
+def _find_erasures(roll: Roll) -> Mapping[int, str]:
     ids = [node.id for node in roll.plan if _lacks_consent(roll, node.id)]
     placement = None
     with suppress(RegistryUnavailable):  # the gate does not let a stop through without it
         placement = roll.watch.placement() if ids else None
     if placement is None:
         return {}
+    timeout_s = roll.watch.before_stop.request_timeout_s
+    return _describe_erasures(roll, find_single_replicas(placement, ids), timeout_s)
 
-    def judge(node_id: int, partitions: Collection[PartitionId]) -> str:
-        timeout_s = roll.watch.before_stop.request_timeout_s
-        try:
-            offsets = request_offsets(roll, roll.brokers[node_id], partitions, timeout_s)
-        except RegistryUnavailable:
-            offsets = {}
-        return _describe_erasure(partitions, offsets)
 
-    single_replicas = find_single_replicas(placement, ids)
-    calls = {key: partial(judge, key, value) for key, value in single_replicas.items() if value}
-    return dict(roll.clock.in_parallel(calls))
+def _describe_erasures(
+    roll: Roll, single_replicas: Mapping[int, SingleReplicas], timeout_s: float
+) -> Mapping[int, str]:
+    calls = {
+        node_id: partial(_describe_erasure, roll, roll.brokers[node_id], partitions, timeout_s)
+        for node_id, partitions in single_replicas.items()
+        if partitions
+    }
+    return roll.clock.in_parallel(calls) if calls else {}
 
 
 def _describe_erasure(
-    partitions: Collection[PartitionId], offsets: Mapping[PartitionId, int]
+    roll: Roll, node: Broker, partitions: SingleReplicas, timeout_s: float
 ) -> str:
-    """A partition whose offset is unknown is treated as having records."""
+    """Return the refusal, or "". A partition without a known offset may have records."""
+    try:
+        offsets = request_offsets(roll, node, partitions, timeout_s)
+    except RegistryUnavailable:
+        offsets = {}
     topics = sorted({partition.topic for partition in partitions if offsets.get(partition) != 0})
     if not topics:
         return ""

@@ -138,13 +138,13 @@ class DiskCheck:
         # A process that runs below a mount has its lock elsewhere. One that is exiting, or has
         # taken a log directory offline, only has fewer locks.
         expected_locks = min(len({mount.path for mount in noted.mounts}), len(before.locks))
-        if unlocked and len(now.locks) < expected_locks:
+        if unlocked and not unmounted and len(now.locks) < expected_locks:
             self._error = "its process does not hold a lock in each of its log directories"
             return None
         if not late:
             self._has_passed = True
             return None
-        reason = "it has started without that disk, and used the directory below the mount point"
+        reason = "it has started without that disk, and may have written below the mount point"
         return replace(_loss(roll, node, late, reason), has_run=True)
 
     def _forget_other_directories(self, directories: Sequence[str]) -> None:

@@ -5,14 +5,19 @@ from types import SimpleNamespace
 
 import pytest
 
-from kafka_rolling_restart.hosts.mounts import find_boot_risks, find_covering_disks, parse_mounts
+from kafka_rolling_restart.hosts.mounts import (
+    describe_unseen_covering,
+    find_boot_risks,
+    find_covering_disks,
+    parse_mounts,
+)
 from kafka_rolling_restart.hosts.profile import Profile
 from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.model.mounts import LateDisks
-from tests.support.local.query_script import SHELLS, isolated_script, run_in_shell
+from tests.support.local.query_script import SHELLS, isolated_script, run_in_shell, run_query
 
 TABLE = r"""
-36 25 259:17 / /mnt/my\040disk rw shared:1 - xfs /dev/nvme1n1 rw
+36 25 259:17 / /mnt/disk\0401 rw shared:1 - xfs /dev/nvme1n1 rw
 25 1 254:0 / / rw - ext4 /dev/vda rw
 30 25 0:40 / /data rw - autofs systemd-1 rw
 31 30 8:16 / /data rw shared:2 master:3 - ext4 /dev/sdb rw
@@ -30,7 +35,7 @@ OWNER = f"{os.getuid()} {os.getgid()}"
 def test_each_directory_gets_its_innermost_mount_and_links_are_resolved(shell, tmp_path):
     (tmp_path / "table").write_text(TABLE.lstrip())
     (tmp_path / "locks").write_text(LOCKS)
-    (tmp_path / "link").symlink_to("/mnt/my disk/kafka")
+    (tmp_path / "link").symlink_to("/mnt/disk 1/kafka")
     directories = [str(tmp_path / "link"), "/data/kafka/", "/database"]
     script = isolated_script("log_mounts", OWNER, 77, *directories)
     script = script.replace("/proc/self/mountinfo", f"{tmp_path}/table")
@@ -39,12 +44,12 @@ def test_each_directory_gets_its_innermost_mount_and_links_are_resolved(shell, t
 
     mounts = parse_mounts(output, directories)
     assert [(mount.point, mount.type) for mount in mounts.mounts] == [
-        ("/mnt/my disk", "xfs"),
+        ("/mnt/disk 1", "xfs"),
         ("/data", "ext4"),
         ("/", "ext4"),
     ]
     assert mounts.locks == ((259, 17),)
-    assert mounts.locked_points == {"/mnt/my disk"}
+    assert mounts.locked_points == {"/mnt/disk 1"}
 
 
 def test_open_or_deleted_lock_file_is_not_covered(tmp_path):
@@ -74,6 +79,28 @@ def test_only_an_open_lock_file_on_another_device_shows_a_covering_disk(lines, d
     assert find_covering_disks(mounts_of(*lines), Jvm(0, uptime_ms=100_000)) == disks
 
 
+@pytest.mark.parametrize(
+    ("locks", "obstacle", "is_reported"),
+    [
+        (["lock fe:00"], "no sudo", True),
+        (["lock 08:10"], "no sudo", False),
+        ([], "no sudo", False),
+        (["lock fe:00"], "", False),
+    ],
+)
+def test_restricted_login_learns_of_a_disk_without_a_lock(locks, obstacle, is_reported):
+    assert bool(describe_unseen_covering(mounts_of(*locks), obstacle)) == is_reported
+
+
+def test_host_without_systemd_gets_no_warning(tmp_path):
+    (tmp_path / "systemctl").write_text("#!/bin/sh\nexit 127\n")
+    (tmp_path / "systemctl").chmod(0o755)
+    queries = SimpleNamespace(send=lambda _limit, *query: run_query("sh", *query, path=tmp_path))
+    node = SimpleNamespace(owner_queries=queries, profile=Profile("java", owner=OWNER))
+
+    assert list(find_boot_risks(node, mounts_of(), unit="", needs_format=False)) == []
+
+
 # The properties of a mount, as systemd 252 shows them.
 GENERATED = "FragmentPath /run/systemd/generator/data.mount"
 BY_HAND = ("FragmentPath ", "Before local-fs.target umount.target")
@@ -87,7 +114,7 @@ def urgencies(mount, unit_lines=(), needs_format=False, unit="kafka", **disk):
     """Return for each warning whether it is urgent."""
     response = "\n".join([*unit_lines, "point /data", *mount, "end"])
     queries = SimpleNamespace(send=lambda *_arguments: response)
-    node = SimpleNamespace(queries=queries, profile=Profile("java"))
+    node = SimpleNamespace(owner_queries=queries, profile=Profile("java"))
     warnings = list(find_boot_risks(node, mounts_of(**disk), unit, needs_format))
     assert all("RequiresMountsFor=/data" in warning.text for warning in warnings)
     return [warning.is_urgent for warning in warnings]

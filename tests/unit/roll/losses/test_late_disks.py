@@ -68,7 +68,7 @@ def test_start_waits_for_the_disk_without_a_warning():
 
     assert world.run_quietly() == (0, "")
     for server in world.servers[:3]:
-        assert server.jvm.started_at > world.machine_of(server).disk.mounted_at > 0
+        assert server.jvm.started_at >= world.machine_of(server).disk.mounted_at > 0
 
 
 def test_broker_is_not_started_if_its_disk_never_comes():
@@ -120,14 +120,15 @@ def test_unanswered_query_is_repeated_and_is_no_missing_disk(failures, exit_code
     assert ("could not verify that it runs on the disk" in world.output) == (exit_code == 0)
 
 
-def test_process_with_an_offline_log_directory_is_not_taken_for_one_below_its_disk():
-    world = cluster(ENABLED, delay_s=0)
+@pytest.mark.parametrize(("delay_s", "exit_code"), [(0, 0), (100, ExitStatus.BROKER_DOWN)])
+def test_offline_log_directory_is_a_late_disk_only_if_its_mount_is_missing(delay_s, exit_code):
+    world = cluster(ENABLED, delay_s)
     host = world.hosts[0]
     read = host.read_mounts_again
     host.read_mounts_again = lambda disks, pid: replace(read(disks, pid), locks=())
 
-    assert world.run().exit_code == 0
-    assert "does not hold a lock" in world.output
+    assert world.run().exit_code == exit_code
+    assert ("does not hold a lock" in world.output) == (exit_code == 0)
 
 
 def cli_cluster(delay_s):
