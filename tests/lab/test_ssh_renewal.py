@@ -43,6 +43,9 @@ def test_match_exec_renews_a_refused_certificate(harness, certificate, renewing_
     run_on(host, "true")
     certificate.expire()
 
+    with pytest.raises(SshError):
+        run_on(host, "true")
+
     assert run_on(host, "true").status == 0
     assert count_refused_logins(harness.sshd(2), at_least=1) == 1
 
@@ -59,16 +62,7 @@ def test_certificate_that_is_known_to_have_expired_costs_no_failed_login(harness
     assert count_refused_logins(harness.sshd(1)) == 0
 
 
-def test_host_that_has_never_accepted_the_login_gets_no_second_try(harness, certificate):
-    certificate.expire()
-
-    with pytest.raises(SshError):
-        harness.run("n1")
-
-    assert count_refused_logins(harness.sshd(1), at_least=1) == 1
-
-
-def test_parallel_logins_share_one_renewal_and_one_second_try(harness, certificate, tmp_path):
+def test_parallel_logins_share_one_renewal(harness, certificate, tmp_path):
     certificate.sign("-1m:+1h")
     calls = tmp_path / "calls"
     harness.configure(f'Match originalhost n1 exec "echo >> {calls}"')
@@ -78,15 +72,15 @@ def test_parallel_logins_share_one_renewal_and_one_second_try(harness, certifica
     calls.unlink()
 
     with pytest.raises(SshError):
-        host.keep_open(3)
-    with pytest.raises(SshError):
         run_on(host, "true")
+    with pytest.raises(SshError):
+        host.keep_open(3)
 
-    assert count_refused_logins(harness.sshd(1), at_least=5) == 3 + 1 + 1
+    assert count_refused_logins(harness.sshd(1), at_least=4) == 1 + 3
     assert calls.read_text() == "\n"
 
 
-def test_only_the_first_refusal_in_a_row_gets_a_second_try(harness, certificate):
+def test_refused_login_costs_one_failure_at_the_server(harness, certificate):
     certificate.sign("-1m:+1h")
     host = harness.host("n1")
     run_on(host, "true")
@@ -96,7 +90,7 @@ def test_only_the_first_refusal_in_a_row_gets_a_second_try(harness, certificate)
         with pytest.raises(SshError):
             run_on(host, "true")
 
-    assert count_refused_logins(harness.sshd(1), at_least=4) == 4
+    assert count_refused_logins(harness.sshd(1), at_least=4) == 3
     assert not host.is_unreachable
     certificate.sign("-1m:+1h")
     assert run_on(host, "true").status == 0

@@ -17,7 +17,13 @@ import paramiko
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import FindBlocker, LoginRefused, SshError, no_blocker
 from kafka_rolling_restart.hosts.ssh.config import Target, run_match_commands
-from kafka_rolling_restart.hosts.ssh.connect import Access, Connecting, Links, failure_reason
+from kafka_rolling_restart.hosts.ssh.connect import (
+    Access,
+    ClosedBeforeBanner,
+    Connecting,
+    Links,
+    failure_reason,
+)
 from kafka_rolling_restart.incident import as_sentences
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.model.credentials import ClientCertificate, LoginRefusal
@@ -71,8 +77,7 @@ class SshHost:
         self._login_error: SshError | None = None
         self._login_failed_at = 0.0
         self._has_logged_in = False
-        self._has_used_second_try = False  # since the last login that worked
-        self._renewal_lock = threading.RLock()
+        self._renewal_lock = threading.Lock()
         self._renewed_at = -math.inf
         self.is_unreachable = False  # nothing has responded to the latest login
         self.login_refusal: LoginRefusal | None = None  # if the latest login was refused
@@ -86,39 +91,10 @@ class SshHost:
         """Log in. Raises `SshError` with what to do next. Compression makes the queries fit through
         a thin link, because each of them uploads a script.
 
-        Once the host has accepted a login, a refusal may mean that a certificate needs renewing.
-        Servers count failures, so only the first refusal in a row gets a second try, and a password
-        never does.
+        A refused login is not repeated here. Servers count failures, and from OpenSSH 9.8 on, three
+        of them in a short time block this machine (PerSourcePenalties).
         """
-        began = self._clock.now()
         self._renew_if_due()
-        try:
-            return self._log_in_and_note_result(compresses)
-        except LoginRefused as error:
-            with self._renewal_lock:  # logins in parallel wait for the result of one second try
-                if not self._has_logged_in or self._has_used_second_try:
-                    raise
-                self._has_used_second_try = True
-                if error.has_sent_password:
-                    raise
-                self._renew_unless_done_since(began)
-                return self._log_in_and_note_result(compresses)
-
-    def _renew_if_due(self) -> None:
-        """Avoid a login that would probably be refused."""
-        now = datetime.now(timezone.utc)
-        has_expired = any(certificate.expires_at <= now for certificate in self.certificates)
-        if has_expired or self._has_used_second_try:
-            self._renew_unless_done_since(self._clock.now() - RENEW_EVERY_S)
-
-    def _renew_unless_done_since(self, moment: float) -> None:
-        """Logins in parallel share one renewal, which may rewrite the files that they read."""
-        with self._renewal_lock:
-            if self._renewed_at < moment:
-                self._clock.call_in_thread(partial(run_match_commands, self._target))
-                self._renewed_at = self._clock.now()
-
-    def _log_in_and_note_result(self, compresses: bool) -> "SshSession":
         try:
             session = self._log_in(compresses)
         except LoginRefused as error:
@@ -128,15 +104,28 @@ class SshHost:
             self.is_unreachable = False
             raise
         except SshError as error:
+            if self.login_refusal and isinstance(error.__cause__, ClosedBeforeBanner):
+                raise  # this is probably the penalty for that refusal
             self.login_refusal = None
             has_responded = isinstance(error.__cause__, RESPONSES)
             self.is_unreachable = error.code == "ssh-unreachable" and not has_responded
             raise
         self.login_refusal = None
         self.is_unreachable = False
-        self._has_used_second_try = False
         self._has_logged_in = True
         return session
+
+    def _renew_if_due(self) -> None:
+        """Run `Match exec` if a certificate has expired, or a login that once worked was refused.
+        Logins in parallel share one renewal, which may rewrite the files that they read."""
+        now = datetime.now(timezone.utc)
+        has_expired = any(certificate.expires_at <= now for certificate in self.certificates)
+        if not has_expired and not (self._has_logged_in and self.login_refusal):
+            return
+        with self._renewal_lock:
+            if self._clock.now() - self._renewed_at > RENEW_EVERY_S:
+                self._clock.call_in_thread(partial(run_match_commands, self._target))
+                self._renewed_at = self._clock.now()
 
     def _log_in(self, compresses: bool) -> "SshSession":
         login = Connecting(self._target, self._access, compresses)

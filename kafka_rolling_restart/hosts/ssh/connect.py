@@ -31,7 +31,6 @@ from kafka_rolling_restart.hosts.ssh.known_hosts import (
 from kafka_rolling_restart.hosts.ssh.login import (
     AgentUnavailable,
     Credentials,
-    PasswordLoginFailed,
     Transport,
     log_in_without_credentials,
 )
@@ -58,6 +57,10 @@ ALGORITHMS = {
     "kex": ("KexAlgorithms", "curve25519-sha256@libssh.org"),
     "host key": ("HostKeyAlgorithms", "ssh-ed25519"),
 }
+
+
+class ClosedBeforeBanner(EOFError):
+    """A server has closed the connection without identifying itself."""
 
 
 class ProxyProcess:
@@ -220,7 +223,7 @@ class Connecting:
             except (EOFError, OSError, paramiko.SSHException):
                 if transport.is_active() or transport.remote_version:
                     raise
-        raise EOFError(
+        raise ClosedBeforeBanner(
             "the connection was closed twice before the SSH banner (too many logins at once, or "
             "failed logins? See MaxStartups, PerSourceMaxStartups and PerSourcePenalties in the "
             f"host's sshd_config. The tool starts up to {UNFINISHED} logins at a time)"
@@ -356,11 +359,7 @@ class Connecting:
         text = f"{self._place(target)}: {reason}"
         if not isinstance(error, paramiko.AuthenticationException):
             return SshError(text, code="ssh-unreachable")
-        return LoginRefused(
-            text,
-            is_by_jump_host=target is not self._target,
-            has_sent_password=isinstance(error, PasswordLoginFailed),
-        )
+        return LoginRefused(text, is_by_jump_host=target is not self._target)
 
     def _incompatible(self, target: Target, error: str) -> SshError:
         for word, (setting, known) in ALGORITHMS.items():

@@ -29,7 +29,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from kafka_rolling_restart.hosts.ssh.config import KEYBOARD, PASSWORD, PUBLIC_KEY, Target
-from kafka_rolling_restart.hosts.ssh.login import Credentials, PasswordLoginFailed
+from kafka_rolling_restart.hosts.ssh.login import Credentials
 from kafka_rolling_restart.parallel import in_parallel, start_thread
 from kafka_rolling_restart.settings.secret import Passwords, Secret, Secrets
 
@@ -166,16 +166,6 @@ def test_a_wrong_password_is_tried_once(server_methods, expected_methods, expect
     transport = FakeTransport(*server_methods, correct_password="another")
     assert login_error(transport, make_target(), Passwords(ssh=Secret(SECRET))) == expected_message
     assert transport.attempts == [(method, SECRET) for method in expected_methods]
-
-
-@pytest.mark.parametrize("is_last", [True, False], ids=["host", "jump host"])
-def test_refusal_shows_whether_the_password_was_sent(is_last) -> None:
-    credentials = Credentials(Secrets({}, None), Passwords(ssh=Secret("wrong")))
-
-    with pytest.raises(paramiko.AuthenticationException) as raised:
-        credentials.log_in(FakeTransport(PASSWORD), make_target(), is_last)
-
-    assert isinstance(raised.value, PasswordLoginFailed) is is_last
 
 
 def test_password_is_not_sent_as_the_second_factor() -> None:

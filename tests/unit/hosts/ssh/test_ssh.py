@@ -28,12 +28,13 @@ from kafka_rolling_restart.hosts.ssh.client import (
     _own_lines,
     _own_output,
 )
-from kafka_rolling_restart.hosts.ssh.connect import Links
+from kafka_rolling_restart.hosts.ssh.connect import ClosedBeforeBanner, Links
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.model.credentials import ClientCertificate
 from kafka_rolling_restart.parallel import start_thread
 from kafka_rolling_restart.settings.secret import Secret
 from tests.support.fakes.common import FakeClock
+from tests.support.worlds.single_restart import raising
 
 
 class FakeHost(SshHost):
@@ -661,23 +662,21 @@ def test_timeout_during_a_slow_login_says_that_the_command_may_still_run():
     assert raised.value.sent
 
 
-@pytest.mark.parametrize(("has_sent_password", "logins"), [(False, 2), (True, 1)])
-def test_refused_password_gets_no_second_try(monkeypatch, has_sent_password, logins) -> None:
-    monkeypatch.setattr(client, "run_match_commands", lambda _target: None)
+@pytest.mark.parametrize(
+    ("cause", "is_kept"), [(ClosedBeforeBanner(), True), (ConnectionRefusedError(), False)]
+)
+def test_refusal_is_remembered_while_sshd_closes_connections_as_a_penalty(cause, is_kept) -> None:
+    closed = SshError("closed", code="ssh-unreachable")
+    closed.__cause__ = cause
     host = SshHost(None, None, Clock())
-    host._log_in = lambda _compresses: "session"
-    host.connect()
-    attempts = []
 
-    def refuse(_compresses):
-        attempts.append(1)
-        raise LoginRefused("no", is_by_jump_host=False, has_sent_password=has_sent_password)
+    for error in LoginRefused("expired", is_by_jump_host=False), closed:
+        host._log_in = raising(error)
+        with pytest.raises(SshError):
+            host.connect()
 
-    host._log_in = refuse
-    with pytest.raises(LoginRefused):
-        host.connect()
-
-    assert len(attempts) == logins
+    assert (host.login_refusal is not None) == is_kept
+    assert not host.is_unreachable
 
 
 def test_jump_host_never_gets_an_expired_certificate_during_a_reboot(monkeypatch) -> None:
