@@ -191,7 +191,12 @@ def _run(setup: Setup, report: Report, signals: Signals) -> Outcome:
             clients.begin_trial(roll)
             check_leader_election(roll)
             clients.report_plan(roll)
-        return run_with_lock(setup, roll)
+        try:
+            return run_with_lock(setup, roll)
+        finally:
+            # A guard acts only once its connection has closed, and --notify may delay our exit.
+            for host in roll.hosts.values():
+                host.close()
 
 
 @contextmanager

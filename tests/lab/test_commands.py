@@ -1,6 +1,8 @@
 """The outcome of a run when --while-stopped, --reboot or --check-command fails, hangs, or loses its
 connection."""
 
+import signal
+import time
 from pathlib import Path
 
 import pytest
@@ -128,3 +130,20 @@ def test_impossible_downgrade_is_reported_before_the_start(
     assert result.code == "kafka-too-old", result.output
     assert "Reinstall Kafka 4.4.0" in result.last_message
     assert result.output.index("[kafka-too-old]") < result.output.rindex("starting it")
+
+
+def test_failing_notify_command_does_not_delay_the_guard(kraft_lab: KraftLab) -> None:
+    """After a second Ctrl-C, the run retries the page for 30 s. The guard starts the broker 15 s
+    after its connection has closed."""
+    host = kraft_lab.hosts[0]
+    host.service.start_mode = ["fail", "normal"]
+    run = kraft_lab.launch(*QUICK_CHECKS, "--broker-ids=1", "--notify=false")
+    run.wait_for("[start-failed]", STEP_TIMEOUT)
+    run.send(signal.SIGINT)
+    time.sleep(2)
+    run.send(signal.SIGINT)
+
+    wait_for("the guard starts it", lambda: len(host.call_times(START)) == 2, timeout=STEP_TIMEOUT)
+
+    assert run.is_running()
+    assert run.finish(ROLL_TIMEOUT).exit_code == ExitCode.BROKER_DOWN
