@@ -1,8 +1,9 @@
 """Read Java key stores and trust stores (JKS and PKCS12), and convert them to PEM."""
 
 import re
+import ssl
 import struct
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from datetime import datetime, timezone
 from functools import partial
@@ -31,6 +32,7 @@ PKCS12 = re.compile(rb"\x30.{1,5}\x02\x01\x03", re.DOTALL)  # a sequence, its le
 KEY_BAG = bytes.fromhex("060b2a864886f70d010c0a0102a0")  # pkcs8ShroudedKeyBag, before its length
 DISTINGUISHED_NAME = re.compile(rb"[A-Z0-9.]+=")
 KEY_ENTRY = 1
+UNREADABLE_CERTIFICATE = "a certificate in it cannot be parsed"
 # what the parsers here and in `cryptography` raise for damaged data
 DAMAGED = (
     ValueError,
@@ -53,12 +55,15 @@ class KeyEntry(NamedTuple):
     """A private key, with its certificate and those of its issuers."""
 
     unlock: Callable[[str], Any]  # takes the password, returns the key
-    chain: list[x509.Certificate]
+    chain: list[bytes]
 
 
 class Store(NamedTuple):
+    """The certificates stay in DER, because OpenSSL accepts more of them than `cryptography` does:
+    for example, the EC certificates of Java 8 and 11, or a serial number of 0."""
+
     keys: list[KeyEntry]
-    trusted: list[x509.Certificate]
+    trusted: list[bytes]
 
 
 def load_trust_store(where: str, location: str, password: str) -> Pem:
@@ -90,7 +95,7 @@ def is_store(data: bytes) -> bool:
 def trusted_certificates(data: bytes, password: str) -> str:
     """Return the certificates that a store trusts, in PEM. As in Java, those of its own keys are
     included, but not their issuers (see `_read_pkcs12` for an exception). Raises `StoreError`."""
-    with _errors_explained():
+    with _errors_explained(data):
         store = _read(data, password)
         if trusted := [*store.trusted, *(entry.chain[0] for entry in store.keys)]:
             return _pem(trusted)
@@ -105,7 +110,7 @@ def private_key(data: bytes, password: str, key_password: str) -> str:
 def _chosen_key(data: bytes, password: str, key_password: str, trusted: str) -> tuple[str, str]:
     """Return the best key with its certificates in PEM, and a description of the choice if the
     store has several keys."""
-    with _errors_explained():
+    with _errors_explained(data):
         entries = _read(data, password).keys
         if not entries:
             raise StoreError(
@@ -116,7 +121,7 @@ def _chosen_key(data: bytes, password: str, key_password: str, trusted: str) -> 
         choice = ""
         if len(entries) > 1:
             entry = max(entries, key=partial(_suitability, _subjects(trusted)))
-            subject = shorten(entry.chain[0].subject.rfc4514_string())
+            subject = shorten(_parse(entry.chain[0]).subject.rfc4514_string())
             choice = f"{subject}, one of its {len(entries)} keys"
         key = entry.unlock(key_password or password)
         pem: bytes = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
@@ -126,13 +131,14 @@ def _chosen_key(data: bytes, password: str, key_password: str, trusted: str) -> 
 def _suitability(cas: Collection[x509.Name], entry: KeyEntry) -> tuple[bool, bool, bool]:
     """Rank a key. Java takes one from a CA that the server names in the handshake. Python cannot
     see those names, so the CAs that the client trusts stand in for them."""
-    own = entry.chain[0]
+    chain = [_parse(link) for link in entry.chain]
+    own = chain[0]
     is_for_clients = True
     with suppress(x509.ExtensionNotFound):
         usages = own.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
         is_for_clients = ExtendedKeyUsageOID.CLIENT_AUTH in usages
     is_valid = own.not_valid_before_utc <= datetime.now(timezone.utc) <= own.not_valid_after_utc
-    return is_valid, is_for_clients, any(link.issuer in cas for link in entry.chain)
+    return is_valid, is_for_clients, any(link.issuer in cas for link in chain)
 
 
 def _subjects(pem: str) -> set[x509.Name]:
@@ -142,8 +148,24 @@ def _subjects(pem: str) -> set[x509.Name]:
         return set()
 
 
-def _pem(certificates: list[x509.Certificate]) -> str:
-    return "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in certificates)
+def _parse(certificate: bytes) -> x509.Certificate:
+    try:
+        return x509.load_der_x509_certificate(certificate)
+    except DAMAGED as error:
+        advice = "To avoid the choice among its keys, use a store with only one"
+        raise StoreError(f"{UNREADABLE_CERTIFICATE}. {advice}") from error
+
+
+def _pem(certificates: list[bytes]) -> str:
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=b"".join(certificates))
+    except ssl.SSLError as error:
+        raise StoreError(UNREADABLE_CERTIFICATE) from error
+    return "".join(map(ssl.DER_cert_to_PEM_cert, certificates))
+
+
+def _der(certificates: Iterable[x509.Certificate]) -> list[bytes]:
+    return [certificate.public_bytes(Encoding.DER) for certificate in certificates]
 
 
 @contextmanager
@@ -155,11 +177,14 @@ def _as_usage_error(where: str) -> Iterator[None]:
 
 
 @contextmanager
-def _errors_explained() -> Iterator[None]:
+def _errors_explained(data: bytes) -> Iterator[None]:
     try:
         yield
     except DAMAGED as error:
-        raise StoreError("the password is wrong, or the file is corrupt") from error
+        text = "the password is wrong, or the file is corrupt"
+        if not data.startswith(JKS):  # `cryptography` raises the same error for all three
+            text += f", or {UNREADABLE_CERTIFICATE}"
+        raise StoreError(text) from error
 
 
 def _read(data: bytes, password: str) -> Store:
@@ -175,7 +200,7 @@ def _read_pkcs12(data: bytes, password: str) -> Store:
     content = pkcs12.load_pkcs12(data, password.encode())
     bags = [*filter(None, [content.cert]), *content.additional_certs]
     if content.key is None:
-        return Store([], [bag.certificate for bag in bags])
+        return Store([], _der(bag.certificate for bag in bags))
     keys = {_public_key(key): key for key in (content.key, *_all_keys(data, password))}
     by_subject = {bag.certificate.subject: bag.certificate for bag in reversed(bags)}
     entries: dict[x509.Certificate, KeyEntry] = {}
@@ -183,12 +208,12 @@ def _read_pkcs12(data: bytes, password: str) -> Store:
         with suppress(UnsupportedAlgorithm, KeyError):  # not the certificate of a key
             key = keys[_public_key(bag.certificate)]
             unlock = partial(lambda key, _password: key, key)
-            entries[bag.certificate] = KeyEntry(unlock, _chain(bag.certificate, by_subject))
-    in_chains = {link for entry in entries.values() for link in entry.chain}
+            entries[bag.certificate] = KeyEntry(unlock, _der(_chain(bag.certificate, by_subject)))
+    in_chains = {link for own in entries for link in _chain(own, by_subject)}
     others = [bag for bag in bags if bag.certificate not in entries]
     if any(map(_has_alias, others)):
         others = [bag for bag in others if _has_alias(bag) or bag.certificate not in in_chains]
-    return Store(list(entries.values()), [bag.certificate for bag in others])
+    return Store(list(entries.values()), _der(bag.certificate for bag in others))
 
 
 def _has_alias(bag: pkcs12.PKCS12Certificate) -> bool:
@@ -247,9 +272,9 @@ def _read_jks(data: bytes, password: str) -> Store:
         """Return bytes that follow their length."""
         return bytes(take(f"{take(layout)}s"))
 
-    def certificate() -> x509.Certificate:
+    def certificate() -> bytes:
         take_bytes(">H")  # its type, which is always X.509
-        return x509.load_der_x509_certificate(take_bytes())
+        return take_bytes()
 
     store = Store([], [])
     for _ in range(take(">I")):
@@ -268,7 +293,9 @@ def _read_jks(data: bytes, password: str) -> Store:
 def _decrypt_jks_key(protected: bytes, password: str) -> Any:
     """Return a private key. It is in an octet string after the name of the algorithm: 20 bytes of
     salt, the key XOR a chain of digests, and a digest of the key."""
-    secret = _der_content(protected.partition(b"\x05\x00\x04")[2])
+    fields = _der_content(protected[1:])
+    algorithm_length = 2 + fields[1]  # before Java 21, that includes a NULL parameter
+    secret = _der_content(fields[algorithm_length + 1 :])
     last = secret[:20]  # the salt starts the chain of digests
     encrypted = secret[20:-20]
     masks = bytearray()

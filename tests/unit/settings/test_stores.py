@@ -3,11 +3,13 @@
 The stores two_keys.* and chain_only.p12 were made with keytool, with the password `PASSWORD`:
 `-genkeypair -keyalg EC -validity 36500` for the CAs ca-a and ca-b, and with `-signer` for the keys
 client-a and client-b. two_keys.* have both keys and ca-b as a trusted entry; chain_only.p12 has
-only client-a. Each key has its CA in its chain.
+only client-a. Each key has its CA in its chain. java21.jks (RSA) and java11.jks (EC) each have the
+self-signed key CN=client, from `-genkeypair -storetype JKS` of that Java version.
 """
 
 import os
 import random
+from hashlib import sha1
 from pathlib import Path
 from typing import Any
 
@@ -119,6 +121,28 @@ def test_an_openssl_store_trusts_the_cas_of_its_certfile(tmp_path: Path, count: 
         client_certificate,
         *ca_certificates,
     }
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("name", ["java21.jks", "java11.jks"])
+def test_jks_of_old_and_new_java_versions_is_read(name: str) -> None:
+    tls = tls_with(trust_store(STORES / name), key_store(STORES / name))
+
+    assert tls.has_cert
+    assert tls.context.cert_store_stats()["x509"] == 1
+
+
+@pytest.mark.parametrize("load", [trust_store, key_store])
+def test_unreadable_certificate_in_a_jks_is_not_blamed_on_the_password(tmp_path, load) -> None:
+    content = (STORES / "java21.jks").read_bytes()[:-20]
+    damaged = bytearray(content)
+    damaged[content.index(b"X.509") + len(b"X.509") + 4] = 0  # the first byte of the certificate
+    digest = sha1(PASSWORD.encode("utf-16-be") + b"Mighty Aphrodite" + damaged).digest()
+    path = tmp_path / "damaged.jks"
+    path.write_bytes(damaged + digest)
+
+    with pytest.raises(UsageError, match="store: a certificate in it cannot be parsed$"):
+        load(path)
 
 
 def test_a_pem_file_may_begin_with_a_dated_comment(tmp_path: Path) -> None:
