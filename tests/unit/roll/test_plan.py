@@ -816,3 +816,13 @@ def test_pace_says_how_many_brokers_are_restarted_at_a_time(max_unavailable, pac
     line = plans.describe_health_rule(HealthRule(count=12, interval=10, limit=600), max_unavailable)
 
     assert line.brief.text == f"{pace} at a time, after 12 healthy checks 10 s apart"
+
+
+def test_combined_node_that_is_down_gets_the_advice_for_a_broker() -> None:
+    nodes = {
+        1: Broker(1, "", is_broker=False, is_controller=True),
+        2: Broker(2, "n2", is_controller=True),
+    }
+
+    with pytest.raises(UsageError, match="1 is not registered.*start it first"):
+        choose_nodes(nodes, RunSettings("stop", "start", broker_ids=[1]), controller=2)
