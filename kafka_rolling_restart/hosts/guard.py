@@ -157,6 +157,7 @@ def _script(
         start_node = f'if [ -n "$is_seen" ] && {is_exited}; then\n{stop}\nfi\n{start}'
     return (
         f"node={shlex.quote(node)} pattern={shlex.quote(pattern)} restarts={restarts}\n"
+        f"unit={shlex.quote(unit)}\n"
         f"start_node() {{\n{_named(start_node, key)}\n}}\n"
         f"start_all() {{\n{_named(start_all, key)}\n}}\n"
         f"{SCRIPT}"

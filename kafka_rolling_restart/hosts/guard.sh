@@ -6,6 +6,7 @@
 # `guard.py` sends this script to the node's host, and first defines:
 #   $node          the node's name, for the log
 #   $pattern       a regular expression for the command lines of Kafka nodes
+#   $unit          the systemd unit of the start command, if it has one
 #   $restarts      1 if the start command also stops a running node, otherwise 0
 #   start_node()   starts this node
 #   start_all()    starts all nodes of this machine, and does no harm to running ones
@@ -121,6 +122,11 @@ is_any_node_stopping() {
     is_stopping $initial_node_pids
 }
 
+# unit_property NAME
+unit_property() {
+    [ -z "$unit" ] || timeout 10 systemctl show -p "$1" "$unit.service" | sed -n "s/^$1=//p"
+} 2> /dev/null
+
 # --- Finding other guards, and the commands of the run
 
 # stat_field PID FIELD: print a field of /proc/PID/stat, counted from the one after the name.
@@ -215,6 +221,9 @@ identify_node() {
     # Processes that look the same and run at the same time belong to other nodes.
     lookalike_pids=$(watched_pids | grep -vx "$old_pid" || echo none)
     initial_node_pids=$(all_node_pids)
+    # Without its PID, only this tells the old process from a new one. If it is not known, the unit is not used.
+    [ "$old_pid" != 0 ] || old_main_pid=$(unit_property MainPID)
+    [ "$old_pid$old_main_pid" != 0 ] || unit=
 }
 
 # --- Second phase: start the node, and stay until it keeps running
@@ -281,8 +290,15 @@ wait_for_task() {
 
 check_node() {
     running_pids=$(watched_pids)
+    # /proc may hide the processes of other users (hidepid).
+    if [ -z "$running_pids$watched_signature" ]; then
+        case $(unit_property ActiveState) in
+            active) running_pids=$(unit_property MainPID | grep -vx 0) ;;
+            deactivating) return ;;
+        esac
+    fi
     start_missing_neighbours
-    if printf '%s\n' "$running_pids" | grep -qx "$old_pid"; then
+    if printf '%s\n' "$running_pids" | grep -qx -e "$old_pid" -e "${old_main_pid:-none}"; then
         wait_for_old_process
     elif [ -n "$running_pids" ]; then
         wait_until_stable

@@ -32,6 +32,7 @@ class GuardScript(StrictAttributes):
         self._server = server
         self._session = session
         self._start_all = script.partition("start_all() {")[2].partition("\n}")[0]
+        self._has_unit = "\nunit=''\n" not in script
         session.guard = self
         machine.guards[server].append(self)
         self._printed = ["resting"]
@@ -126,6 +127,8 @@ class GuardScript(StrictAttributes):
         self._earliest_check_for_others = check
 
     def _count_nodes(self) -> int:
+        if self._machine.hides_processes_from_guard:
+            return 0
         return sum(
             node.alive and node.behaviour.is_process_visible for node in self._machine.servers
         )
@@ -164,6 +167,10 @@ class GuardScript(StrictAttributes):
 
     def _check_node(self) -> None:
         sees_process = self._server.behaviour.is_process_visible and self._server.alive
+        if self._machine.hides_processes_from_guard:
+            if sees_process and self._server.jvm.is_stop_requested:
+                return  # its unit is deactivating
+            sees_process = sees_process and self._has_unit  # as the MainPID of an active unit
         self._start_missing_neighbours(sees_process)
         if sees_process and self._server.jvm is self._old_jvm:
             self._wait_for_old_process()

@@ -77,6 +77,7 @@ class Machine(StrictAttributes):
         self.down_until = 0.0  # SSH connections fail until then
         self.is_slow = False  # while it is down, connections hang before they fail
         self.login_s = 0.0
+        self.hides_processes_from_guard = False  # as hidepid does, so that only the unit shows them
         self.round_trip_s = world.schedule.background_load.round_trip_s
         self.request_latency_s = 1.5 * self.round_trip_s  # to open a channel, and to send a command
         # The next query about each of these nodes gets no response.

@@ -701,6 +701,55 @@ def test_node_is_started_although_its_pid_is_unknown(machine: Machine) -> None:
     wait_until(lambda: machine.starts == 1)
 
 
+@pytest.mark.parametrize("old_pid", [4_999_999, UNKNOWN_PID])
+def test_guard_follows_the_unit_of_a_hidden_process(machine, tmp_path, monkeypatch, old_pid):
+    """The unit is active and then deactivating, each for longer than a new process would need to
+    be stable. The guard must stay until it has started the node, and then exit."""
+    state = tmp_path / "state"
+    calls = tmp_path / "calls"
+    systemctl = tmp_path / "systemctl"
+    systemctl.write_text(f"#!/bin/sh\necho >> {calls}\ncat {state}\n")
+    systemctl.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    set_script_constant(monkeypatch, "CHECKS_AFTER_SILENCE", old=5, new=1)
+    start = f"echo >> {tmp_path}/starts; printf 'ActiveState=active\\nMainPID=7\\n' > {state}"
+
+    def show(active_state, pid, for_calls=0):
+        (tmp_path / "next").write_text(f"ActiveState={active_state}\nMainPID={pid}\n")
+        (tmp_path / "next").replace(state)
+        calls.write_text("")
+        wait_until(lambda: len(calls.read_text()) >= for_calls)
+
+    show("active", 4_999_999)
+    guard = Guard(machine)
+    guard.post(machine.name, f"nothing like {tmp_path}", start, unit="kafka", stop="false")
+    arm(guard, old_pid)
+    guard.close()
+    checks = effort(3, full=LONG_WATCH_CHECKS) + 1
+    show("active", 4_999_999, for_calls=2 * checks)
+    show("deactivating", 4_999_999, for_calls=checks)
+    assert not (tmp_path / "starts").exists()
+    show("inactive", 0)
+
+    wait_for_guard_exit(machine)
+    assert (tmp_path / "starts").read_text() == "\n"
+
+
+@pytest.mark.parametrize(("unit", "has_ended"), [("kafka", True), ("", False)])
+def test_simulated_guard_follows_the_unit_of_a_hidden_process(unit, has_ended):
+    host = SimulatedMachine()
+    machine = host._world.machines[0]
+    machine.hides_processes_from_guard = True
+    guard = Guard(host)
+    guard.post(host.name, host.pattern, host.start_command, unit=unit)
+    arm(guard, host.node.pid)
+    host.stop()
+    guard.close()
+
+    assert host.starts == 1
+    assert machine.guards[host._node][-1].has_ended == has_ended
+
+
 def test_restart_command_is_sent_only_once_to_a_hidden_node(
     machine: Machine, tmp_path: Path
 ) -> None:
