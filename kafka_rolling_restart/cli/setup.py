@@ -21,7 +21,7 @@ from kafka_rolling_restart.cli.options import WAIT, WRONG_USAGE
 from kafka_rolling_restart.cli.resume import call_of, resume_line
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import UsageError, Warn
-from kafka_rolling_restart.hosts.host import AFTER_START, BEFORE_STOP, REBOOT
+from kafka_rolling_restart.hosts.host import AFTER_START, BEFORE_STOP, REBOOT, WHILE_STOPPED
 from kafka_rolling_restart.hosts.host_factory import HostFactory
 from kafka_rolling_restart.hosts.ssh.config import SshConfig, SshOptions
 from kafka_rolling_restart.hosts.ssh.tunnels import Tunnels
@@ -320,7 +320,7 @@ def host_factory(
     )
     task_commands = {
         BEFORE_STOP: options.before_stop,
-        "--while-stopped": options.while_stopped,
+        WHILE_STOPPED: options.while_stopped,
         REBOOT: "reboot" if options.reboot else None,
         AFTER_START: options.after_start,
     }

@@ -16,7 +16,7 @@ from kafka_rolling_restart.hosts.facts import (
     parse,
 )
 from kafka_rolling_restart.hosts.guard import Guard
-from kafka_rolling_restart.hosts.node import REBOOT, HostedNode
+from kafka_rolling_restart.hosts.node import AFTER_START, BEFORE_STOP, REBOOT, HostedNode
 from kafka_rolling_restart.hosts.task_result import detached, read_result, remove_result
 from kafka_rolling_restart.hosts.unit import (
     unit_and_verb,
@@ -44,6 +44,7 @@ class Control:
         self._guard = guard
         self._clock = clock
         self._last_start: HostCommand | None = None
+        self._exited_tasks: list[str] = []  # the names of those whose results are still on the host
         self.other_start_commands: Sequence[str] = ()
 
     def prepare(self) -> None:
@@ -124,13 +125,22 @@ class Control:
         self._clock.wait([command.run])
         try:
             result = command.result()
+            self._exited_tasks.append(command.name)
+            return result
         except SshError as error:
             if not error.sent:
                 raise
             shown = masked(self._privileges.privileged(line))
-            result = self._recover_result(command, shown, error, began=began, until=began + limit)
-        remove_result(self._queries, command.name)
-        return result
+            return self._recover_result(command, shown, error, began=began, until=began + limit)
+        finally:
+            if option in (BEFORE_STOP, AFTER_START):  # otherwise, this would delay the start
+                self.remove_results()
+
+    def remove_results(self) -> None:
+        """Remove what commands have left on the host. Call this while the node is up. Never
+        raises."""
+        while self._exited_tasks:
+            remove_result(self._queries, self._exited_tasks.pop())
 
     def _recover_result(
         self, command: HostCommand, shown: str, loss: SshError, began: float, until: float
@@ -146,9 +156,10 @@ class Control:
                         "the command has since exited: check the host to see whether it succeeded"
                     )
                     seconds = self._clock.now() - began
-                    if result := read_result(self._queries, command.name, shown, seconds):
+                    result = read_result(self._queries, command.name, shown, seconds)
+                    self._exited_tasks.append(command.name)
+                    if result:
                         return result
-                    remove_result(self._queries, command.name)
                     break
                 responded_at = self._clock.now()
             self._clock.sleep(POLL_INTERVAL_S)

@@ -26,7 +26,13 @@ from kafka_rolling_restart.hosts.log_errors import (
     LoadedLogs,
 )
 from kafka_rolling_restart.hosts.mounts import read_mounts, read_mounts_again
-from kafka_rolling_restart.hosts.node import AFTER_START, BEFORE_STOP, REBOOT, HostedNode
+from kafka_rolling_restart.hosts.node import (
+    AFTER_START,
+    BEFORE_STOP,
+    REBOOT,
+    WHILE_STOPPED,
+    HostedNode,
+)
 from kafka_rolling_restart.hosts.owner import OwnerQueries
 from kafka_rolling_restart.hosts.preflight import HostPreflight
 from kafka_rolling_restart.hosts.privileges import Privileges
@@ -51,7 +57,7 @@ from kafka_rolling_restart.settings.secret import Secret
 if TYPE_CHECKING:
     from kafka_rolling_restart.hosts.ssh.client import SshHost
 
-__all__ = ["AFTER_START", "BEFORE_STOP", "REBOOT", "Host"]
+__all__ = ["AFTER_START", "BEFORE_STOP", "REBOOT", "WHILE_STOPPED", "Host"]
 
 
 class Host:
@@ -219,6 +225,9 @@ class Host:
     def run_while_stopped(self, option: str, limit: float) -> CommandResult:
         return self._control.run_while_stopped(option, limit)
 
+    def remove_results(self) -> None:
+        self._control.remove_results()
+
     @property
     def start_by_hand(self) -> str:
         return self._control.start_by_hand()
@@ -235,6 +244,9 @@ class Host:
 
     def find_process(self) -> HostProcess:
         return self._prober.find_process()
+
+    def with_hidden_version(self, process: HostProcess) -> HostProcess:
+        return self._prober.with_hidden_version(process)
 
     def identify_process(self, jvm: Jvm) -> Jvm | None:
         return self._prober.identify_process(jvm)

@@ -22,6 +22,8 @@ list_covered() {
         done' "/proc/$1"
 }
 
+# --- The queries
+
 # log_mounts OWNER PID DIRECTORY...: where each directory is, and the devices on which a process holds locks.
 # PID may be 0. Only `covered`, and links in private directories, need the privileges of the owner.
 log_mounts() {

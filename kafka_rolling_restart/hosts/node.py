@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 BEFORE_STOP = "--before-stop"
 AFTER_START = "--after-start"
+WHILE_STOPPED = "--while-stopped"
 REBOOT = "--reboot"
 
 

@@ -33,7 +33,7 @@ from kafka_rolling_restart.hosts.mounts import (
     find_covering_disks,
     read_mounts,
 )
-from kafka_rolling_restart.hosts.node import HostedNode
+from kafka_rolling_restart.hosts.node import WHILE_STOPPED, HostedNode
 from kafka_rolling_restart.hosts.probing import Prober
 from kafka_rolling_restart.hosts.process import check_node
 from kafka_rolling_restart.hosts.profile import Profile
@@ -135,7 +135,9 @@ class HostPreflight:
         self._node.container.inspect(process, units.start_unit)
         jvm = metrics_jvm or process.jvm
         visible_jvm = jvm if is_visible else None
-        profile = self._make_profile(units, process, is_visible, visible_jvm)
+        profile = self._make_profile(units, is_visible, visible_jvm)
+        process = self._prober.with_hidden_version(process)
+        profile = replace(profile, libs=process.libs)
 
         configuration = self._start_check.check_running(visible_jvm, profile.program)
         other_node_units = _units_of_other_nodes(process, visible_jvm or process.jvm)
@@ -244,12 +246,10 @@ class HostPreflight:
             )
         return process, is_visible
 
-    def _make_profile(
-        self, units: _Units, process: HostProcess, is_visible: bool, visible_jvm: Jvm | None
-    ) -> Profile:
+    def _make_profile(self, units: _Units, is_visible: bool, visible_jvm: Jvm | None) -> Profile:
         start_unit = units.start_unit
         program = start_unit.program if start_unit else self._node.profile.program
-        profile = Profile(program, sees_process=is_visible, libs=process.libs)
+        profile = Profile(program, sees_process=is_visible)
         if visible_jvm is None or visible_jvm.pid is None:
             return profile
         return self._with_directories(profile, visible_jvm.pid, units)
@@ -261,16 +261,23 @@ class HostPreflight:
         profile = replace(profile, unknown_dirs_reason=UNREAD_FILE, has_settings_query_failed=True)
         with suppress(SshError):
             pairs = parse(self._queries.send(QUERY_TIMEOUT_S, "settings", pid))
-            owner = dict(pairs).get("owner", "")
-            profile = replace(
-                profile, server_log_directory=dict(pairs).get("logs", ""), owner=owner
-            )
+            is_main_process = units.start_properties.get("MainPID") == str(pid)
+            account = dict(pairs)
+            if pairs and is_main_process and not account.get("owner"):  # hidden by hidepid
+                account = dict(
+                    parse(self._queries.send(QUERY_TIMEOUT_S, "unit_owner", units.start_name))
+                )
+            owner = account.get("owner", "")
+            logs = dict(pairs).get("logs", "")
+            profile = replace(profile, server_log_directory=logs, owner=owner)
             self._owner_queries.find_access(
-                Account(uid=owner.partition(" ")[0], name=dict(pairs).get("user", "")),
-                is_main_process=units.start_properties.get("MainPID") == str(pid),
+                Account(uid=owner.partition(" ")[0], name=account.get("user", "")), is_main_process
             )
             if self._owner_queries.uses_sudo and not was_file_read(pairs):  # it may be private
                 pairs = parse(self._owner_queries.send(QUERY_TIMEOUT_S, "settings", pid))
+                owner = dict(pairs).get("owner") or owner
+                logs = dict(pairs).get("logs") or logs
+                profile = replace(profile, server_log_directory=logs, owner=owner)
             is_incomplete = not pairs or "timed_out" in dict(pairs)
             profile = replace(
                 profile,
@@ -434,6 +441,14 @@ class HostPreflight:
         if self._node.process_query.unit:  # without a unit, a start may run as long as the node
             yield from self._find_earlier_commands("start")
         yield from self._find_old_guard()
+        if kills_at_logout and WHILE_STOPPED in self._node.while_stopped:
+            text = (
+                "if the connection drops, systemd-logind kills --while-stopped halfway "
+                "(KillUserProcesses), and the broker is then started on a half-changed host. It "
+                "also kills the guard, so the broker stays DOWN if this run dies. Add "
+                "`KillExcludeUsers=root NAME` to logind.conf, where NAME is the SSH user"
+            )
+            yield Problem(text, code="no-guard", is_urgent=True)
         yield from self._privileges.find_side_effects(
             stop_script_call=units.stop_properties.get("kills", ""),
             lookalikes=process.lookalikes,

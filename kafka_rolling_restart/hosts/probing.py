@@ -79,6 +79,23 @@ class Prober:
         self.machine = process.machine or self.machine
         return process, output
 
+    def with_hidden_version(self, process: HostProcess) -> HostProcess:
+        """Add the version of Kafka to a process that /proc shows only to its own user (hidepid).
+        Never raises."""
+        as_owner = self._node.owner_queries
+        if not process.is_hidden or not as_owner.uses_sudo:
+            return process
+        query = self._node.process_query
+        try:
+            shown = choose(
+                as_owner.send(SEARCH_TIMEOUT_S, "search", query.unit, query.regex), query
+            )
+        except SshError:
+            return process
+        return replace(
+            process, version=shown.version, has_new_jars=shown.has_new_jars, libs=shown.libs
+        )
+
     def identify_process(self, jvm: Jvm) -> Jvm | None:
         """Return the process that metrics describe, as its host shows it; None if no process with
         this pid has about the same age. Raises `SshError`."""

@@ -339,7 +339,9 @@ def _trust_systemd(host: HostFacts, unit: Unit) -> HostProcess:
         age_ms = round(host.age_s(unit.started_s) * 1000)
         jvm = Jvm(host.clock_ms - age_ms, age_ms, unit.main_pid, (host.boot, unit.invocation))
         text = f"pid {unit.main_pid} runs as {unit.name}, invocation {unit.invocation}"
-        return HostProcess(Presence.PRESENT, jvm, f"{text}; /proc hides it (hidepid)")
+        return HostProcess(
+            Presence.PRESENT, jvm, f"{text}; /proc hides it (hidepid)", is_hidden=True
+        )
     return _blind(f"{HIDDEN}, and its {unit} does not show Kafka's process either. {USE_METRICS}")
 
 

@@ -12,7 +12,6 @@ from kafka_rolling_restart.hosts.facts import QUERY_TIMEOUT_S, Queries, parse
 from kafka_rolling_restart.model.broker import CommandResult
 from kafka_rolling_restart.parallel import CallTimedOut
 
-REMOVE_TIMEOUT_S = 2.0  # the broker may be down
 # The output may hold secrets, so the host removes it after an hour if this run has not. This is a
 # new shell, because a process with the command's name would count as that command.
 EXPIRE = (
@@ -59,4 +58,4 @@ def read_result(queries: Queries, name: str, shown: str, seconds: float) -> Comm
 def remove_result(queries: Queries, name: str) -> None:
     """Remove the result of a command that has exited. If that fails, the host does it later."""
     with suppress(SshError, CallTimedOut):
-        queries.send_briefly(REMOVE_TIMEOUT_S, "remove_task_result", name)
+        queries.send_briefly(QUERY_TIMEOUT_S, "remove_task_result", name)

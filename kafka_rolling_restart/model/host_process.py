@@ -70,5 +70,7 @@ class HostProcess:
     """Whether its version is unknown because its jars have changed since its start."""
     libs: str = ""
     """The directory of its jars."""
+    is_hidden: bool = False
+    """Whether only systemd shows the process, because /proc hides it (hidepid)."""
     is_in_container: bool = False
     """Whether the process has another pid in a container."""

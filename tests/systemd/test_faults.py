@@ -5,6 +5,7 @@ These tests therefore freeze the JVM during its shutdown. Also note that a start
 NRestarts to 0.
 """
 
+import re
 import signal
 
 import pytest
@@ -212,6 +213,35 @@ def test_host_with_hidepid_is_rolled_using_the_unit_state(fleet: Fleet) -> None:
 
     assert result.exit_code == 0, result.output
     assert all(node.invocation != old_invocations[node.id] for node in nodes)
+
+
+@pytest.mark.parametrize("edit", ["", "min.insync.replicas=two", "log.retention.hours=100"])
+def test_hidepid_does_not_change_the_plan(fleet: Fleet, edit: str) -> None:
+    """A restricted login gets "partly checked" instead, and no warning."""
+    node = fleet.nodes[2]
+    system = node.system
+
+    def plan():
+        result = fleet.roll("--dry-run", "--broker-ids=2")
+        return result.exit_code, sorted(re.sub(r"\d{4}-\S+", "", result.output).splitlines())
+
+    def may_run_sh(text):
+        return f"{text}ops ALL=(kafka) NOPASSWD: /bin/sh\n"
+
+    system.run(f"echo {edit} >> {node.properties}")
+    try:
+        with temporarily_edited(system.root / "etc/sudoers.d/ops", may_run_sh):
+            visible = plan()
+            system.run("mount -o remount,hidepid=2 /proc")
+            hidden = plan()
+        restricted = fleet.roll("--dry-run", "--broker-ids=2")
+    finally:
+        system.run("mount -o remount,hidepid=0 /proc")
+
+    assert hidden == visible
+    assert visible[0] == (ExitCode.REFUSED if "two" in edit else 0)
+    assert "partly checked" in restricted.output
+    assert "WARNING" not in restricted.output
 
 
 def test_broker_that_was_started_by_hand_is_refused(fleet: Fleet) -> None:

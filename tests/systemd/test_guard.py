@@ -3,6 +3,8 @@ SSH user."""
 
 import signal
 
+import pytest
+
 from tests.support.clusters.systemd_runs import STEP_TIMEOUT, launch
 
 from ..lab.host_scripts.process import wait_until
@@ -11,6 +13,16 @@ from .fleet import Fleet, wait_for_unit_property
 RESTART_TIMEOUT = 180.0  # s
 
 
+@pytest.fixture(params=["visible", "hidepid"])
+def proc(request, fleet):
+    system = fleet.systems[2]
+    system.run(f"mount -o remount,hidepid={2 if request.param == 'hidepid' else 0} /proc")
+    system.run("journalctl --rotate --vacuum-time=1ms")
+    yield
+    system.run("mount -o remount,hidepid=0 /proc; pkill -f '[r]olling-restart-guard'; true")
+
+
+@pytest.mark.usefixtures("proc")
 def test_guard_starts_the_broker_after_the_run_is_killed(fleet: Fleet) -> None:
     """The tool is killed while broker 2 shuts down. The guard is a script on the host that starts
     the broker when the tool's heartbeats stop. It must send exactly one start command. The next run
@@ -48,9 +60,13 @@ def test_host_with_kill_user_processes_is_reported(fleet: Fleet) -> None:
 
     try:
         result = fleet.roll("--dry-run")
+        patch = fleet.roll("--dry-run", "--quiet", "--while-stopped=service kafka stop")
     finally:
         system.run("rm /etc/systemd/logind.conf.d/kill.conf; systemctl restart systemd-logind")
 
     (warning,) = [line for line in result.output.splitlines() if "[no-guard]" in line]
     assert "broker 1" in warning
     assert "KillUserProcesses=yes" in warning
+    (urgent,) = patch.output.splitlines()
+    assert "broker 1" in urgent
+    assert "KillExcludeUsers=" in urgent

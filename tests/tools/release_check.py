@@ -14,7 +14,7 @@ lab/test_daily.py::TestZooKeeper::test_one_broker_at_a_time_is_restarted_and_no_
 lab/test_daily.py::TestZooKeeper::test_failed_start_is_retried_until_the_broker_is_back
 lab/test_empty_broker.py::test_swapped_log_directory_aborts_the_roll_and_recovery_restores_every_record[kraft]
 # It survives your laptop
-systemd/test_guard.py::test_guard_starts_the_broker_after_the_run_is_killed
+systemd/test_guard.py::test_guard_starts_the_broker_after_the_run_is_killed[hidepid]
 lab/test_daily.py::TestZooKeeper::test_after_a_kill_the_next_run_names_the_broker_that_may_be_down
 lab/test_daily.py::TestZooKeeper::test_ctrl_c_waits_for_the_broker_and_the_resume_command_restarts_the_rest
 # Kafka and Java check the next start

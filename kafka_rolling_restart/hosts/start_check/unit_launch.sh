@@ -49,7 +49,7 @@ skip_launch() {
 # changes_user UNIT: will the next process belong to another user, or to one that does not exist? Sets
 # `next_user`. Root can use all files, and a unit that runs as root may switch to any user.
 changes_user() {
-    [ -n "$1" ] || return 1
+    [ -n "$1" ] && [ -n "$owner" ] || return 1 # /proc may hide the owner
     next_user=$(unit_property "$1" User)
     next_id=$(id -u -- "${next_user:-root}") || next_id=$next_user
     [ "$next_id" != 0 ] && [ "$next_id" != "${owner%% *}" ] && ! switches_user "$1"

@@ -120,6 +120,7 @@ def _stop_and_start(
     while_stopped = before_start or _started_by_others(roll, restart)
     to_end = _record_return(roll, restart, rejoin, jvm, back_at, while_stopped)
     start_those_stopped_as_well(roll, restart, roll.rule.limit)
+    restart.host.remove_results()
     rejoin.raise_if_left_stopped()
     if to_end:
         raise EndedEarly(to_end.text, code=to_end.code)
@@ -166,7 +167,7 @@ def _record_return(
             broker,
             jvm,
             back_at,
-            new_version=process.version,
+            new_version=restart.host.with_hidden_version(process).version,
             complete=not has_work_left,
             problem=to_end.brief if to_end else "",
         )

@@ -200,7 +200,8 @@ def _make_finding(
                 "show whether the node has stopped"
             )
             notes.append(Problem(text, code="process-not-visible"))
-        if ready.no_guard_reason and not ready.problems:
+        has_warning = any(warning.code == "no-guard" for warning in ready.warnings)
+        if ready.no_guard_reason and not ready.problems and not has_warning:
             text = (
                 "if this run is killed while the broker is stopped, the broker stays DOWN, because "
                 f"its host cannot start it: {ready.no_guard_reason}"

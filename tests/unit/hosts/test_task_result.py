@@ -48,7 +48,10 @@ def results(tmp_path, monkeypatch):
 def run_task(command, loses=()):
     host = Host(LocalShell(loses), "stop", "start", while_stopped={OPTION: command})
     host._node.privileges.is_root = True  # needs no sudo
-    return host.run_while_stopped(OPTION, limit=10)
+    try:
+        return host.run_while_stopped(OPTION, limit=10)
+    finally:
+        host.remove_results()
 
 
 @pytest.mark.parametrize("loses", [[], ["-task-"], ["-task-", "sh -s task_result"]], ids=str)

@@ -23,7 +23,14 @@ done
 exec {program} "$@"
 """
 # These queries take only arguments that the operator, systemd or the container engine has chosen.
-WITHOUT_NODE_INPUT = {"unit", "script_verb", "logind", "command_runs", "container_unit"}
+WITHOUT_NODE_INPUT = {
+    "unit",
+    "unit_owner",
+    "script_verb",
+    "logind",
+    "command_runs",
+    "container_unit",
+}
 WITHOUT_NODE_INPUT |= {"container_exit", "container_log"}
 
 
@@ -94,6 +101,8 @@ def test_no_query_passes_a_nodes_text_as_an_option(tmp_path):
             "log_dirs": [owner, tmp_path],
             "file_systems": [owner, INJECTED_OPTION],
             "disk_space": [pid, f"/{INJECTED_OPTION}"],
+            "log_mounts": [owner, pid, f"/{INJECTED_OPTION}"],
+            "boot_order": [owner, "service", "", f"/{INJECTED_OPTION}"],
             "log": ["", "", "", settings["logs"], 10, owner],
             "changes": [pid, tmp_path],
             "start_files": [pid],

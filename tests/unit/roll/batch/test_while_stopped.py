@@ -14,7 +14,8 @@ from kafka_rolling_restart.model.credentials import LoginRefusal
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from tests.simulation.clock import WorldClock
 from tests.simulation.machine import Machine
-from tests.simulation.schedule import KRAFT, BrokerBehaviour
+from tests.simulation.schedule import KRAFT, BrokerBehaviour, Schedule, TaskBehaviour
+from tests.simulation.world import World
 from tests.support.fakes.shell import FakeShell
 from tests.support.worlds.schedules import HEALTHY_BROKER, NO_EFFECT
 from tests.support.worlds.single_restart import SingleRestartWorld, Task, raising, start_externally
@@ -78,6 +79,17 @@ def test_command_runs_while_the_broker_is_down_and_may_start_it(starts_broker) -
     assert world.run().exit_code == 0
     assert len(world.starts) == 1
     assert any("Setting up kafka" in line for line in world.console.lines)
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_result_is_removed_only_once_the_broker_is_back(fails) -> None:
+    upgrade = TaskBehaviour(duration_s=5, on_host=True, fails=fails)
+    world = World(Schedule(plan_size=1, post_stop=upgrade))
+
+    world.run()
+
+    (removed_at,) = [at for at, _node, query in world.requests if query == "remove_task_result"]
+    assert removed_at >= world.servers[0].jvm.registered_at > world.stops[0].at
 
 
 def test_warning_of_sudo_is_not_shown_as_the_commands_output():
