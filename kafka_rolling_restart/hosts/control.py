@@ -70,6 +70,7 @@ class Control:
                 others=[line_of(command) for command in self.other_start_commands],
                 unit=node.process_query.unit,
                 stop=line_of(node.stop_command),
+                stops_unit=unit_and_verb(node.stop_command) == (node.process_query.unit, "stop"),
             )
         self._clock.call_in_thread(partial(self._clock.in_parallel, jobs))
 

@@ -48,12 +48,14 @@ class Guard:
         others: Sequence[str] = (),
         unit: str = "",
         stop: str = "",
+        stops_unit: bool = False,
     ) -> None:
         """Ensure that a guard listens on the host. ``start`` is the line that starts the node, and
         ``others`` start the other nodes of that machine, which the stop command may also stop.
         ``pattern`` matches the command lines of nodes. ``node`` is a name that no node of another
         cluster on that host has. ``stop`` is run first if the ``unit`` of the start command is
-        `active (exited)`: otherwise, the start would do nothing."""
+        `active (exited)`: otherwise, the start would do nothing. ``stops_unit`` is whether
+        ``stop`` is the plain stop of that unit."""
         # a guard that lost this run while the node is down starts the node, and gets a successor
         if self._talk is not None and self.allow_tasks():
             return
@@ -62,6 +64,7 @@ class Guard:
         script = _script(
             node, key=key, pattern=pattern, start=start, others=others, unit=unit, stop=stop
         )
+        script = f"stops_unit={int(stops_unit)}\n{script}"
         try:
             command = COMMAND.format(len(script.encode()), key)
             talk = self._shell.talk(command, script)

@@ -7,6 +7,7 @@
 #   $node          the node's name, for the log
 #   $pattern       a regular expression for the command lines of Kafka nodes
 #   $unit          the systemd unit of the start command, if it has one
+#   $stops_unit    1 if the stop command only stops that unit, which is then `deactivating`, otherwise 0
 #   $restarts      1 if the start command also stops a running node, otherwise 0
 #   start_node()   starts this node
 #   start_all()    starts all nodes of this machine, and does no harm to running ones
@@ -30,6 +31,7 @@ POLL_S=3     # between two checks
 CHECKS_AFTER_SILENCE=5  # before the first start: the run's last command may still take effect
 CHECKS_AFTER_TASK=40    # before the first start: another task may follow
 MAX_COMMAND_CHECKS=1200 # for how long a stop or start command of the run is waited for
+HIDDEN_STOP_CHECKS=3600 # for how long an old process is waited for if nothing would show that it is stopping
 CHECKS_UNTIL_STABLE=40  # without a controller, a new process exits after 60 s
 CHECKS_UNTIL_STABLE_ON_SHARED_HOST=110 # other nodes may need 330 s to stop
 BACKOFF_CHECKS=5        # each start command adds this to the delay before the next
@@ -249,6 +251,7 @@ bring_node_back() {
 
 set_limits() {
     checks_left_for_old_process=$((stop_delay_s / POLL_S))
+    [ -n "$watched_signature" ] || [ "$stops_unit" = 1 ] || checks_left_for_old_process=$HIDDEN_STOP_CHECKS
 
     initial_node_count=$(printf '%s\n' "$initial_node_pids" | grep -c .)
     checks_until_stable=$CHECKS_UNTIL_STABLE

@@ -157,11 +157,12 @@ def _parse(certificate: bytes) -> x509.Certificate:
 
 
 def _pem(certificates: list[bytes]) -> str:
-    try:
-        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=b"".join(certificates))
+    pem = "".join(map(ssl.DER_cert_to_PEM_cert, certificates))
+    try:  # not in DER, which fails for valid certificates with Python 3.10 and OpenSSL 3.6.3
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
     except ssl.SSLError as error:
         raise StoreError(UNREADABLE_CERTIFICATE) from error
-    return "".join(map(ssl.DER_cert_to_PEM_cert, certificates))
+    return pem
 
 
 def _der(certificates: Iterable[x509.Certificate]) -> list[bytes]:

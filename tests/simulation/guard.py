@@ -14,6 +14,7 @@ POLL_S = 3.0
 CHECKS_AFTER_SILENCE = 5
 CHECKS_AFTER_TASK = 40
 MAX_COMMAND_CHECKS = 1200
+HIDDEN_STOP_CHECKS = 3600
 CHECKS_UNTIL_STABLE = 40
 CHECKS_UNTIL_STABLE_ON_SHARED_HOST = 110
 BACKOFF_CHECKS = 5
@@ -33,6 +34,7 @@ class GuardScript(StrictAttributes):
         self._session = session
         self._start_all = script.partition("start_all() {")[2].partition("\n}")[0]
         self._has_unit = "\nunit=''\n" not in script
+        self._stops_unit = script.startswith("stops_unit=1")
         session.guard = self
         machine.guards[server].append(self)
         self._printed = ["resting"]
@@ -118,6 +120,8 @@ class GuardScript(StrictAttributes):
             return
         self.acting_since = self._clock.time
         self._printed.append("acting")
+        if self._machine.hides_processes_from_guard and not self._stops_unit:
+            self._checks_left_for_old_process = HIDDEN_STOP_CHECKS
         if self.line.startswith("task"):
             self._start_nothing_before(CHECKS_AFTER_TASK)
         self._clock.call_later(POLL_S, self._check)
@@ -138,6 +142,7 @@ class GuardScript(StrictAttributes):
             server.alive
             and server.jvm.is_stop_requested
             and server.behaviour.is_shutdown_detectable
+            and not self._machine.hides_processes_from_guard
         )
 
     def _is_any_node_stopping(self) -> bool:
@@ -168,7 +173,7 @@ class GuardScript(StrictAttributes):
     def _check_node(self) -> None:
         sees_process = self._server.behaviour.is_process_visible and self._server.alive
         if self._machine.hides_processes_from_guard:
-            if sees_process and self._server.jvm.is_stop_requested:
+            if sees_process and self._stops_unit and self._server.jvm.is_stop_requested:
                 return  # its unit is deactivating
             sees_process = sees_process and self._has_unit  # as the MainPID of an active unit
         self._start_missing_neighbours(sees_process)

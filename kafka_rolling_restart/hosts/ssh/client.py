@@ -48,6 +48,8 @@ POLL_INTERVAL_S = 0.02
 # The pause between two runs of `Match exec` while logins fail. It must be shorter than the life of
 # a certificate, or a jump host would refuse logins throughout a reboot.
 RENEW_EVERY_S = 15.0
+# For this long after a refused login, a connection that sshd closes is taken for its penalty.
+PENALTY_S = 120.0
 # These causes of a failed login show that this machine has reached the host or its jump host.
 RESPONSES = (ConnectionRefusedError, paramiko.ChannelException)
 
@@ -79,6 +81,7 @@ class SshHost:
         self._has_logged_in = False
         self._renewal_lock = threading.Lock()
         self._renewed_at = -math.inf
+        self._refused_at = -math.inf
         self.is_unreachable = False  # nothing has responded to the latest login
         self.login_refusal: LoginRefusal | None = None  # if the latest login was refused
         # those of the last login that worked, with its jump hosts
@@ -99,13 +102,15 @@ class SshHost:
             session = self._log_in(compresses)
         except LoginRefused as error:
             earlier = self.login_refusal
-            since = earlier.since if earlier else self._clock.now()
+            self._refused_at = self._clock.now()
+            since = earlier.since if earlier else self._refused_at
             self.login_refusal = LoginRefusal(str(error), since, error.is_by_jump_host)
             self.is_unreachable = False
             raise
         except SshError as error:
-            if self.login_refusal and isinstance(error.__cause__, ClosedBeforeBanner):
-                raise  # this is probably the penalty for that refusal
+            may_be_penalty = self.login_refusal and self._clock.now() - self._refused_at < PENALTY_S
+            if may_be_penalty and isinstance(error.__cause__, ClosedBeforeBanner):
+                raise
             self.login_refusal = None
             has_responded = isinstance(error.__cause__, RESPONSES)
             self.is_unreachable = error.code == "ssh-unreachable" and not has_responded

@@ -701,10 +701,14 @@ def test_node_is_started_although_its_pid_is_unknown(machine: Machine) -> None:
     wait_until(lambda: machine.starts == 1)
 
 
-@pytest.mark.parametrize("old_pid", [4_999_999, UNKNOWN_PID])
-def test_guard_follows_the_unit_of_a_hidden_process(machine, tmp_path, monkeypatch, old_pid):
+@pytest.mark.parametrize(("old_pid", "stops_unit"), [(4_999_999, True), (UNKNOWN_PID, False)])
+def test_guard_follows_the_unit_of_a_hidden_process(
+    machine, tmp_path, monkeypatch, old_pid, stops_unit
+):
     """The unit is active and then deactivating, each for longer than a new process would need to
-    be stable. The guard must stay until it has started the node, and then exit."""
+    be stable. If the stop bypasses systemd, it also stays active beyond the limit for the old
+    process. The guard must stay until it has started the node, and then exit."""
+    monkeypatch.setattr(guard_module, "ENDS_S", 600.0 if stops_unit else 3.0)
     state = tmp_path / "state"
     calls = tmp_path / "calls"
     systemctl = tmp_path / "systemctl"
@@ -722,8 +726,15 @@ def test_guard_follows_the_unit_of_a_hidden_process(machine, tmp_path, monkeypat
 
     show("active", 4_999_999)
     guard = Guard(machine)
-    guard.post(machine.name, f"nothing like {tmp_path}", start, unit="kafka", stop="false")
-    arm(guard, old_pid)
+    guard.post(
+        machine.name,
+        f"nothing like {tmp_path}",
+        start,
+        unit="kafka",
+        stop="false",
+        stops_unit=stops_unit,
+    )
+    arm(guard, old_pid, limit=3)
     guard.close()
     checks = effort(3, full=LONG_WATCH_CHECKS) + 1
     show("active", 4_999_999, for_calls=2 * checks)

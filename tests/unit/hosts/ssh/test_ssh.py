@@ -663,20 +663,26 @@ def test_timeout_during_a_slow_login_says_that_the_command_may_still_run():
 
 
 @pytest.mark.parametrize(
-    ("cause", "is_kept"), [(ClosedBeforeBanner(), True), (ConnectionRefusedError(), False)]
+    ("cause", "after_s", "is_kept"),
+    [
+        (ClosedBeforeBanner(), 20, True),
+        (ClosedBeforeBanner(), 300, False),
+        (ConnectionRefusedError(), 20, False),
+    ],
 )
-def test_refusal_is_remembered_while_sshd_closes_connections_as_a_penalty(cause, is_kept) -> None:
+def test_refusal_is_remembered_during_a_penalty_of_sshd(cause, after_s, is_kept) -> None:
     closed = SshError("closed", code="ssh-unreachable")
     closed.__cause__ = cause
-    host = SshHost(None, None, Clock())
+    clock = FakeClock()
+    host = SshHost(None, None, clock)
 
     for error in LoginRefused("expired", is_by_jump_host=False), closed:
         host._log_in = raising(error)
         with pytest.raises(SshError):
             host.connect()
+        clock.sleep(after_s)
 
     assert (host.login_refusal is not None) == is_kept
-    assert not host.is_unreachable
 
 
 def test_jump_host_never_gets_an_expired_certificate_during_a_reboot(monkeypatch) -> None:
