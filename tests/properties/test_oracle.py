@@ -133,7 +133,7 @@ def test_gate_without_its_age_check_violates_an_invariant(
     assert sound_run.world.stops
     keeps_min_isr(sound_run)
 
-    delays_s[:] = [delay_s] * 2
+    delays_s[:] = [delay_s] * 100  # whichever round ends in the stop, which depends on ISR blips
     monkeypatch.setattr(Gate, "is_stale", False)
     with pytest.raises(AssertionError, match="the placement is too old"):
         keeps_min_isr(SimulatedRun(schedule))

@@ -7,6 +7,7 @@ NRestarts to 0.
 
 import re
 import signal
+from contextlib import contextmanager
 
 import pytest
 
@@ -203,45 +204,65 @@ def test_host_with_hidepid_is_rolled_using_the_unit_state(fleet: Fleet) -> None:
     system = fleet.systems[1]
     nodes = fleet.brokers
     old_invocations = {node.id: node.invocation for node in nodes}
-    system.run("mount -o remount,hidepid=2 /proc")
 
-    try:
+    with hiding_processes(fleet.nodes[1]):
         assert system.run("runuser -u ops -- cat /proc/1/comm", check=False) == ""
         result = fleet.roll()
-    finally:
-        system.run("mount -o remount,hidepid=0 /proc")
 
     assert result.exit_code == 0, result.output
     assert all(node.invocation != old_invocations[node.id] for node in nodes)
 
 
-@pytest.mark.parametrize("edit", ["", "min.insync.replicas=two", "log.retention.hours=100"])
-def test_hidepid_does_not_change_the_plan(fleet: Fleet, edit: str) -> None:
-    """A restricted login gets "partly checked" instead, and no warning."""
+@contextmanager
+def hiding_processes(node: Node):
+    node.system.run("mount -o remount,hidepid=2 /proc")
+    try:
+        yield
+    finally:
+        node.system.run("mount -o remount,hidepid=0 /proc")
+
+
+@pytest.mark.parametrize(
+    ("retention", "code"),
+    [("720", "dry-run-passed"), ("two", "configuration-broken"), ("", "restart-loses-data")],
+)
+def test_hidepid_does_not_change_the_plan(fleet: Fleet, retention: str, code: str) -> None:
+    """The properties file is private, and the login may run `sh` as the broker's user."""
     node = fleet.nodes[2]
     system = node.system
 
     def plan():
         result = fleet.roll("--dry-run", "--broker-ids=2")
-        return result.exit_code, sorted(re.sub(r"\d{4}-\S+", "", result.output).splitlines())
+        return sorted(re.sub(r"\d{4}-\S+", "", result.output).splitlines())
 
     def may_run_sh(text):
-        return f"{text}ops ALL=(kafka) NOPASSWD: /bin/sh\n"
+        return f"{text}{OPERATOR} ALL=({SERVICE_USER}) NOPASSWD: /bin/sh\n"
 
-    system.run(f"echo {edit} >> {node.properties}")
+    system.run(f"chown {SERVICE_USER} {node.properties}; chmod 600 {node.properties}")
+    system.run(f"echo log.retention.hours=720 >> {node.properties}; systemctl restart kafka")
+    fleet.wait_healthy()
+    line = f"log.retention.hours={retention}" if retention else ""
+    system.run(f"sed -i 's/^log.retention.hours=720/{line}/' {node.properties}")
     try:
         with temporarily_edited(system.root / "etc/sudoers.d/ops", may_run_sh):
             visible = plan()
-            system.run("mount -o remount,hidepid=2 /proc")
-            hidden = plan()
-        restricted = fleet.roll("--dry-run", "--broker-ids=2")
+            with hiding_processes(node):
+                hidden = plan()
     finally:
-        system.run("mount -o remount,hidepid=0 /proc")
+        system.run(f"sed -i /^log.retention.hours/d {node.properties}")
+        system.run(f"chown root {node.properties}; chmod 644 {node.properties}")
+        system.run("systemctl restart kafka")
 
     assert hidden == visible
-    assert visible[0] == (ExitCode.REFUSED if "two" in edit else 0)
-    assert "partly checked" in restricted.output
-    assert "WARNING" not in restricted.output
+    assert f"[{code}]" in "".join(hidden)
+
+
+def test_restricted_login_gets_no_warning_for_hidepid(fleet: Fleet) -> None:
+    with hiding_processes(fleet.nodes[2]):
+        result = fleet.roll("--dry-run", "--broker-ids=2")
+
+    assert "partly checked" in result.output
+    assert "WARNING" not in result.output
 
 
 def test_broker_that_was_started_by_hand_is_refused(fleet: Fleet) -> None:

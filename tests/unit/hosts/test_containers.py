@@ -795,3 +795,15 @@ def test_slow_engine_is_a_failure_but_a_denied_one_is_not(tmp_path, exit_code, i
     checks = {check.subject: check for check in host_of(shell).preflight(None).unchecked}
 
     assert checks["the container's volumes"].is_failure == is_failure
+
+
+def test_mount_of_a_log_directory_is_that_of_its_path_on_the_host():
+    shell = quadlet_shell(mounts=[DATA_MOUNT])
+    host = host_of(shell)
+    host.preflight(jvm=None)
+    query = query_script("log_mounts", host._node.profile.owner, PID, "/srv/kafka")
+    shell.responses[query] = (0, "clock 1\npath /srv/kafka\nmount 8:16 xfs /srv\nend")
+
+    (disk,) = host.read_mounts([DATA_DIR, "/only/in/the/container"], PID).disks
+
+    assert (disk.directory, disk.point) == (DATA_DIR, "/srv")
