@@ -123,7 +123,7 @@ def test_an_openssl_store_trusts_the_cas_of_its_certfile(tmp_path: Path, count: 
     }
 
 
-@pytest.mark.filterwarnings("error")
+@pytest.mark.filterwarnings("ignore:.*NULL parameter")  # from cryptography before 49
 @pytest.mark.parametrize("name", ["java21.jks", "java11.jks"])
 def test_jks_of_old_and_new_java_versions_is_read(name: str) -> None:
     tls = tls_with(trust_store(STORES / name), key_store(STORES / name))
