@@ -126,8 +126,9 @@ def test_lockout_pages_and_prints_the_steps_of_its_report(kraft_lab: KraftLab, p
     assert resume_step.startswith(f"# {len(report.steps) + 1}. ")
     assert [command] == [report.resume] == report.commands
 
-    # This also clears the recorded lockout for the next test.
-    resume = f"{report.resume} --check-interval 1"
+    # This also clears the recorded lockout for the next test. On a busy machine, the clients can
+    # take over 30 s to come back.
+    resume = f"{report.resume} --check-interval 1 --unhealthy-time-limit 120"
     assert run_printed_command(resume, kraft_lab.env, ROLL_TIMEOUT).exit_code == 0
 
 
