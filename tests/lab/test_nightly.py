@@ -28,6 +28,17 @@ def test_b(): ...
 def test_c(): pytest.skip("no podman")
 """
 
+KILLED_AFTER_A_FAILURE = """
+import os
+
+def test_a():
+    print("broker 1 is down")
+    assert 1 + 1 == 3
+
+def test_b():
+    os._exit(137)
+"""
+
 
 def run_pytest(directory, *arguments):
     command = [sys.executable, "-m", "pytest", "-q", "-p", "tests.tools.nightly", *arguments]
@@ -70,3 +81,13 @@ def test_each_part_runs_only_the_tests_that_have_not_passed(tmp_path, workers):
 
     assert run_part("-m", "quick")[:2] == (["test_c"], pytest.ExitCode.TESTS_FAILED)
     assert run_part()[0] == ["test_a", "test_b", "test_c"]
+
+
+def test_failure_is_printed_although_the_run_is_killed(tmp_path):
+    (tmp_path / "test_example.py").write_text(KILLED_AFTER_A_FAILURE)
+
+    result = run_pytest(tmp_path)
+
+    assert result.returncode == 137
+    assert "assert (1 + 1) == 3" in result.stdout
+    assert "\nbroker 1 is down\n" in result.stdout

@@ -1,8 +1,8 @@
 """A pytest plugin that lets the nightly tests run in parts: ``pytest -p tests.tools.nightly``.
 
-Each result goes into pytest's cache at once. With --resume, a run that does not select its tests
-leaves out those that have passed. The results are discarded by --cache-clear, by a new version, and
-after a run has completed the suite.
+Each result goes into pytest's cache at once, and each failure is printed at once. With --resume, a
+run that does not select its tests leaves out those that have passed. The results are discarded by
+--cache-clear, by a new version, and after a run has completed the suite.
 """
 
 import subprocess
@@ -35,6 +35,7 @@ def pytest_configure(config):
     else:
         results = Results(config)
         config.pluginmanager.register(results)
+        config.pluginmanager.register(EarlyFailures(config))
         passed = results.to_leave_out
     config.pluginmanager.register(Selection(config, passed))
 
@@ -62,6 +63,23 @@ class Selection:
     def pytest_runtest_teardown(self, item, nextitem):
         if nextitem is not None and time.monotonic() > self._deadline:
             item.session.shouldstop = "this part has used its time (--minutes)"
+
+
+class EarlyFailures:
+    """Prints each failure at once. pytest waits for the end, which a killed run never reaches."""
+
+    def __init__(self, config):
+        self._config = config
+
+    def pytest_runtest_logreport(self, report):
+        if report.failed:
+            terminal = self._config.pluginmanager.get_plugin("terminalreporter")
+            terminal.write_sep("_", plain_id(report.nodeid))
+            terminal.write_line(report.longreprtext)
+            for title, content in report.sections:
+                terminal.write_sep("-", title)
+                terminal.write_line(content)
+            terminal.flush()
 
 
 class Results:
