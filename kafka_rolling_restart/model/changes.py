@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from enum import Enum
+from enum import Enum, auto
 from typing import NamedTuple
 
 from kafka_rolling_restart.model.mounts import LateDisks
@@ -103,11 +103,17 @@ class OffsetsBeforeStop:
     """Why the offsets could not be read."""
 
 
+class LossKind(Enum):
+    LOST_LINES = auto()  # they are gone from the properties file
+    EMPTY_BROKER = auto()  # it came back without its data
+    LATE_DISK = auto()  # a disk was not mounted in time
+
+
 @dataclass(frozen=True)
 class DataLoss:
-    """Why a broker must not run: lines are gone from its properties file, or it came back without
-    its data."""
+    """Why a broker must not run."""
 
+    kind: LossKind
     lines: tuple[LostLine, ...] = ()
     reason: str = ""
     is_replaced: bool = False
@@ -128,7 +134,12 @@ class DataLoss:
     old_volumes: tuple[str, ...] = ()
     """The anonymous volumes that its previous container has left behind, as NAME:DESTINATION.
     Only a recovery marker from a version before 1.10.4 has any."""
-    late_disks: LateDisks | None = None
-    """Set together with ``emptied_partition`` if a disk was not mounted in time."""
+    late_disks: LateDisks = field(default_factory=LateDisks)
+    """The disks that were not mounted in time."""
     stop_failure: str = ""
     """Why the broker may still be running, or may start."""
+
+    @property
+    def is_about_log_dirs(self) -> bool:
+        """Whether the broker lacks its data, and not a setting."""
+        return self.kind in (LossKind.EMPTY_BROKER, LossKind.LATE_DISK)

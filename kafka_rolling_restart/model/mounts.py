@@ -47,7 +47,7 @@ class LogMounts:
 class LateDisks:
     """Disks that were not mounted before a node started, or are still missing."""
 
-    points: tuple[str, ...]
+    points: tuple[str, ...] = ()
     since_s: int | None = None
     """By the host's clock: any segment on those disks that has changed since then is new. The
     recovery marker does not keep this."""

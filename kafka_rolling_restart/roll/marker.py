@@ -17,7 +17,7 @@ from itertools import product
 from typing import Any
 
 from kafka_rolling_restart.model.broker import Broker, names, parse_node
-from kafka_rolling_restart.model.changes import ANY_PARTITION, DataLoss, LostLine
+from kafka_rolling_restart.model.changes import ANY_PARTITION, DataLoss, LossKind, LostLine
 from kafka_rolling_restart.model.mounts import LateDisks
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.registry.base import Registry
@@ -269,7 +269,7 @@ def _minimal(loss: DataLoss) -> DataLoss:
         lost if len(lost.line) <= MAX_SHORT_LINE_CHARS else replace(lost, line=f"{lost.name}=...")
         for lost in loss.lines
     )
-    partition = ANY_PARTITION if loss.emptied_partition else ""
+    partition = ANY_PARTITION if loss.kind is LossKind.EMPTY_BROKER else ""
     loss = replace(loss, lines=lines, emptied_partition=partition)
     return _without_topics(_without_directories(loss))
 
@@ -286,16 +286,15 @@ def _loss_entries(losses: Sequence[RecordedLoss]) -> list[dict[str, object]]:
 
 
 def _loss_fields(loss: DataLoss) -> dict[str, object]:
-    mount_points = loss.late_disks.points if loss.late_disks else ()
     return {
         "lines": [(lost.line, lost.substitute, lost.intended) for lost in loss.lines],
         "replaced": loss.is_replaced,
         # what to restore: the file that has lost lines, or the disks of an empty broker
-        "path": loss.path or ",".join(mount_points or loss.old_volumes),
+        "path": loss.path or ",".join(loss.late_disks.points or loss.old_volumes),
         "topics": loss.topics,
         "log_dirs": loss.log_dirs,
         "has_run": loss.has_run,
-        "emptied": loss.emptied_partition,
+        "emptied": ANY_PARTITION if loss.kind is LossKind.LATE_DISK else loss.emptied_partition,
     }
 
 
@@ -304,14 +303,16 @@ def _parse_loss(fields: Mapping[str, Any]) -> DataLoss:
     topics = str(fields.get("topics", UNLISTED_TOPICS))
     path = str(fields.get("path", ""))
     old_volumes = tuple(filter(OLD_VOLUME.fullmatch, path.split(",")))
-    late_disks = None
-    if fields.get("emptied") and path.startswith("/"):
-        late_disks = LateDisks(tuple(path.split(",")))
+    kind = LossKind.LOST_LINES
+    if fields.get("emptied"):
+        kind = LossKind.LATE_DISK if path.startswith("/") else LossKind.EMPTY_BROKER
+    mount_points = tuple(path.split(",")) if kind is LossKind.LATE_DISK else ()
     return DataLoss(
+        kind,
         lines=lines,
         is_replaced=bool(fields.get("replaced")),
-        path="" if old_volumes or late_disks else path,
-        late_disks=late_disks,
+        path="" if old_volumes or mount_points else path,
+        late_disks=LateDisks(mount_points),
         old_volumes=old_volumes,
         topics=describe_topics_at_risk(lines) if topics == UNLISTED_TOPICS else topics,
         log_dirs=tuple(map(str, fields.get("log_dirs", ()))),

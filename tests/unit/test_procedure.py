@@ -11,7 +11,7 @@ import pytest
 
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
-from kafka_rolling_restart.model.changes import DataLoss, LostLine
+from kafka_rolling_restart.model.changes import DataLoss, LossKind, LostLine
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.model.fate import Fate, FinalState
 from kafka_rolling_restart.model.host_process import HostProcess
@@ -36,6 +36,7 @@ from tests.support.worlds.incidents import THREE
 
 STATE = ClusterState(0, 0)
 LOSS = DataLoss(
+    LossKind.LOST_LINES,
     reason="a line is gone",
     lines=(LostLine("log.retention.hours=720", "", "log.retention.hours=168"),),
 )

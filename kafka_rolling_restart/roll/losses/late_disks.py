@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from kafka_rolling_restart.errors import EndedEarly, SshError
 from kafka_rolling_restart.model.broker import Broker, Jvm
-from kafka_rolling_restart.model.changes import ANY_PARTITION, DataLoss, RunningSettings
+from kafka_rolling_restart.model.changes import DataLoss, LossKind, RunningSettings
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.mounts import LateDisks, LogMount, LogMounts
 from kafka_rolling_restart.model.next_settings import NextSettings
@@ -180,4 +180,4 @@ def _points(disks: Sequence[LogMount]) -> tuple[str, ...]:
 def _loss(roll: Roll, node: Broker, disks: Sequence[LogMount], reason: str) -> DataLoss:
     # The shutdown may have written to a segment in the second in which the mounts were noted.
     late_disks = LateDisks(_points(disks), since_s=_noted(roll, node).clock_s + 1)
-    return DataLoss(reason=reason, emptied_partition=ANY_PARTITION, late_disks=late_disks)
+    return DataLoss(LossKind.LATE_DISK, reason=reason, late_disks=late_disks)

@@ -17,7 +17,7 @@ from kafka_rolling_restart.errors import (
     no_blocker,
 )
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.changes import DataLoss
+from kafka_rolling_restart.model.changes import DataLoss, LossKind
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.progress import State, Step
 from kafka_rolling_restart.restart.stop import Stop
@@ -148,9 +148,9 @@ def _stop(roll: Roll, node: Broker) -> str:
     loss = roll.data_losses[node] = replace(roll.data_losses[node], has_run=True)
     lines = " and ".join(f"`{lost.line}`" for lost in loss.lines)
     text = f"has started without {lines}, so it is stopped again before it loses data"
-    if loss.late_disks:
+    if loss.kind is LossKind.LATE_DISK:
         text = f"is being stopped, because {why_left_stopped(loss)}: {loss.reason}"
-    elif loss.emptied_partition:
+    elif loss.kind is LossKind.EMPTY_BROKER:
         text = f"came back WITHOUT ITS DATA, so it is stopped again: {loss.reason}"
     roll.warn_once(text, roll.label(node), code=LOSES_DATA, key=f"lost {node.id}", is_urgent=True)
     restart = restart_of(roll, node, roll.restarting)

@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
 from kafka_rolling_restart.model.broker import Broker, counted, names
-from kafka_rolling_restart.model.changes import DataLoss
+from kafka_rolling_restart.model.changes import DataLoss, LossKind
 from kafka_rolling_restart.registry.base import Registry, tool_options
 from kafka_rolling_restart.roll.losses.disk_steps import close_gaps, mount_disks, require_mounts
 from kafka_rolling_restart.roll.roll import Roll
@@ -34,9 +34,11 @@ def name_topics(topics: Sequence[str], most: int = MAX_TOPICS) -> str:
 
 
 def why_left_stopped(loss: DataLoss) -> str:
-    if loss.late_disks:
+    if loss.kind is LossKind.LATE_DISK:
         return f"its disk was not mounted at {', '.join(loss.late_disks.points)} in time"
-    return "it came back without its data" if loss.emptied_partition else "it would lose data"
+    if loss.kind is LossKind.EMPTY_BROKER:
+        return "it came back without its data"
+    return "it would lose data"
 
 
 def describe_replacement(signs: Signs, harms: Mapping[str, str]) -> str:
@@ -66,9 +68,9 @@ def _restore(loss: DataLoss) -> str:
 
 
 def way_past(loss: DataLoss) -> str:
-    if loss.late_disks:
+    if loss.kind is LossKind.LATE_DISK:
         return "If you have given up that disk on purpose, start the broker as it is"
-    if loss.emptied_partition:
+    if loss.kind is LossKind.EMPTY_BROKER:
         return "To accept the loss instead, start the broker as it is"
     if all(lost.name == TIERED_STORAGE for lost in loss.lines):
         return f"If you intend the change, note that {DELETE_TIERED_TOPICS}"
@@ -146,9 +148,9 @@ def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
             text += f". This also affects {names(stopped[1:])}"
         sentences.append(text)
     sentences.append("Do not let anything start it until you have followed the steps below")
-    if losses[nodes[0]].late_disks:
+    if losses[nodes[0]].kind is LossKind.LATE_DISK:
         sentences.append("Resume the roll only once every host waits for its disks at boot")
-    elif losses[nodes[0]].emptied_partition:
+    elif losses[nodes[0]].kind is LossKind.EMPTY_BROKER:
         sentences.append(
             "Before you resume the roll, fix the cause on every host, or add "
             "--no-configuration-check if you are emptying the brokers on purpose"
@@ -179,15 +181,16 @@ def recovery_steps(
         f"{_restore(loss)}. If something generates the file, correct its template. Also check that "
         "the log directory still has its data, because a new release can hide it"
         for loss in losses.values()
-        if not loss.emptied_partition
+        if not loss.is_about_log_dirs
     ]
     moves = []
     for node, loss in losses.items():
-        if disks := loss.late_disks:
+        if loss.kind is LossKind.LATE_DISK:
+            disks = loss.late_disks
             moves += [mount_disks(node, disks), require_mounts(disks)]
             if loss.has_run or loss.stop_failure or may_have_run:
                 moves += close_gaps(node, disks)
-        elif loss.emptied_partition:
+        elif loss.kind is LossKind.EMPTY_BROKER:
             moves += [*_restore_data(node, loss), CHECK_CONSUMERS]
         elif loss.has_run or loss.stop_failure:
             moves += _moves(node, loss)
@@ -195,7 +198,7 @@ def recovery_steps(
             moves.append(f"If {node} has never run without that line, skip the next two steps")
             moves += _moves(node, loss)
     starts = [_start(node, loss, start_command(node)) for node, loss in losses.items()]
-    if any(loss.emptied_partition for loss in losses.values()):
+    if any(loss.is_about_log_dirs for loss in losses.values()):
         starts += election_steps(election)
     fixes = [Instruction(text, place=Place.FIX) for text in (*restores, *moves)]
     return tuple(dict.fromkeys([*stops, *fixes, *starts]))

@@ -18,7 +18,7 @@ from functools import partial
 
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.changes import DataLoss, RunningSettings, Unreadable
+from kafka_rolling_restart.model.changes import DataLoss, LossKind, RunningSettings, Unreadable
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.roll.losses import loss_messages
 from kafka_rolling_restart.roll.losses.leave_stopped import leave_stopped
@@ -78,6 +78,7 @@ def _find_loss(
         harms = find_other_harms(running, upcoming)
         sentences.append(loss_messages.describe_replacement(signs, harms))
     return DataLoss(
+        LossKind.LOST_LINES,
         lines=tuple(lines),
         reason=". ".join(sentences),
         is_replaced=is_replaced,

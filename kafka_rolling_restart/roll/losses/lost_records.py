@@ -8,7 +8,12 @@ from collections.abc import Collection, Mapping
 
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.changes import DataLoss, OffsetsBeforeStop, RunningSettings
+from kafka_rolling_restart.model.changes import (
+    DataLoss,
+    LossKind,
+    OffsetsBeforeStop,
+    RunningSettings,
+)
 from kafka_rolling_restart.model.traffic import PartitionId
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA, name_topics
 from kafka_rolling_restart.roll.roll import Roll
@@ -150,6 +155,7 @@ class OffsetComparison:
             if len(old_dirs) == 1:  # the steps can put it in the place of the new one
                 removed_dirs = ()
         return DataLoss(
+            LossKind.EMPTY_BROKER,
             reason=reason,
             log_dirs=log_dirs,
             has_run=True,

@@ -18,7 +18,7 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import Refused, RegistryUnavailable
 from kafka_rolling_restart.incident import Incident, Kind
 from kafka_rolling_restart.model.broker import Broker, names
-from kafka_rolling_restart.model.changes import Unreadable
+from kafka_rolling_restart.model.changes import LossKind, Unreadable
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.losses.loss_messages import (
@@ -63,12 +63,12 @@ class RecordedLosses:
         for record in records:
             if record in marker.losses:
                 result = "This run ignores that (--no-configuration-check)"
-            elif record.loss.late_disks:
+            elif record.loss.kind is LossKind.LATE_DISK:
                 result = (
                     "Unless you have followed the steps of that run, its logs may have gaps. Make "
                     "sure that every host waits for its disks at boot"
                 )
-            elif record.loss.emptied_partition:
+            elif record.loss.kind is LossKind.EMPTY_BROKER:
                 result = (
                     "Unless its old log directory was restored, those records are lost. Fix the "
                     "cause on every host before more brokers are restarted"
@@ -132,7 +132,7 @@ class RecordedLosses:
         if first.is_losing:
             sentences.append(SPREADS)
         sentences.append("No broker was touched. Follow the steps below, on its host as root")
-        if first.record.loss.lines or first.record.loss.emptied_partition:
+        if first.record.loss.lines or first.record.loss.is_about_log_dirs:
             sentences.append(way_past(first.record.loss))
         sentences.append("To go ahead without this check, add --no-configuration-check")
         stops = []
@@ -143,7 +143,7 @@ class RecordedLosses:
             when = "if it is running without that line"
             if finding.is_losing:
                 when = "NOW"
-            elif loss.emptied_partition:
+            elif loss.is_about_log_dirs:
                 when = "if it is running without its data"
             stops.append(stop_step(node, self.commands_of(node)[0], when))
             losses[node] = replace(loss, has_run=loss.has_run or finding.is_losing)
@@ -159,8 +159,8 @@ class RecordedLosses:
 def _describe(record: RecordedLoss) -> str:
     lines = " and ".join(f"`{lost.line}`" for lost in record.loss.lines) or "a line"
     finding = f"its properties file had lost {lines}"
-    if record.loss.late_disks:
+    if record.loss.kind is LossKind.LATE_DISK:
         finding = why_left_stopped(record.loss)
-    elif record.loss.emptied_partition:
+    elif record.loss.kind is LossKind.EMPTY_BROKER:
         finding = "it had come back without its data"
     return f"an earlier run ({record.by}) found at {record.at:%Y-%m-%d %H:%M} that {finding}"

@@ -10,7 +10,7 @@ import pytest
 
 from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.changes import DataLoss, LostLine
+from kafka_rolling_restart.model.changes import DataLoss, LossKind, LostLine
 from kafka_rolling_restart.model.membership import Membership, Presence
 from kafka_rolling_restart.roll.marker import (
     MAX_MARKER_CHARS,
@@ -277,7 +277,13 @@ def test_names_of_lockouts_are_dropped_before_any_broker(broker_count, name_coun
 
 def test_losses_of_a_whole_rack_fit_into_the_marker():
     line = LostLine("log.retention.hours=720", substitute="", intended="log.retention.ms=604800000")
-    loss = DataLoss((line,), topics="topics " + "orders, " * 30, log_dirs=("/data",), has_run=True)
+    loss = DataLoss(
+        LossKind.LOST_LINES,
+        (line,),
+        topics="topics " + "orders, " * 30,
+        log_dirs=("/data",),
+        has_run=True,
+    )
     nodes = [Broker(number, f"kafka-{number}.example.com") for number in range(20)]
     losses = [
         RecordedLoss(node, at=NOON, by="cron on ops1, pid 12345", loss=loss) for node in nodes
@@ -295,7 +301,9 @@ def test_details_are_dropped_before_any_broker(lost_setting, topic_count):
         log_dirs = tuple(f"/var/lib/kafka/broker-{number}/disk-{disk}/logs" for disk in range(12))
         value = ",".join(log_dirs) if lost_setting == "log.dirs" else "720"
         line = LostLine(f"{lost_setting}={value}", substitute="", intended="")
-        loss = DataLoss((line,), topics="orders, " * topic_count, log_dirs=log_dirs)
+        loss = DataLoss(
+            LossKind.LOST_LINES, (line,), topics="orders, " * topic_count, log_dirs=log_dirs
+        )
         losses.append(
             RecordedLoss(Broker(number, f"kafka-{number}"), at=NOON, by="cron", loss=loss)
         )
@@ -323,7 +331,9 @@ def test_broker_that_does_not_fit_is_reported():
 @pytest.mark.parametrize(("path", "is_kept"), [("/data", True), ("/data`id`", False)])
 def test_volume_with_backticks_is_not_read_from_the_marker(path, is_kept) -> None:
     """Anybody may have written the marker, and the steps show the volume to be pasted."""
-    loss = DataLoss(emptied_partition="orders-0", old_volumes=(f"{'a' * 64}:{path}",))
+    loss = DataLoss(
+        LossKind.EMPTY_BROKER, emptied_partition="orders-0", old_volumes=(f"{'a' * 64}:{path}",)
+    )
     (record,) = read(text_of([], losses=[RecordedLoss(BROKER_2, at=NOON, by="bob", loss=loss)]))
 
     assert bool(record.loss.old_volumes) == is_kept
