@@ -20,6 +20,7 @@ class Kind(IntEnum):
     LOCKOUT = auto()
     MOVED = auto()
     CERTIFICATE = auto()
+    UNPROTECTED = auto()
     CRASH = auto()
     UNVERIFIED = auto()  # only ever a suspicion
     OFFLINE = auto()

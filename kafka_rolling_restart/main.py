@@ -12,6 +12,7 @@
    4. run the post-stop tasks; leave a broker stopped if they have made its start lose data;
    5. start each broker, and wait until it is back; check what has changed, and stop it again if
       it loses data (what it does not report yet is requested again during the next step);
+      stop the run if it has lost a line that enforces ACLs, client certificates or min ISR;
    6. once it is in sync, elect preferred leaders (--elect-preferred-leaders); wait until the
       cluster is healthy, and run the post-start tasks;
    7. pause (--pause), or prompt again (--canary).
@@ -66,6 +67,10 @@ from kafka_rolling_restart.roll.preflight.preflight import (
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.trouble import clients, crashes, left_down, replication
 from kafka_rolling_restart.roll.verify.certificates import require_valid_certificates
+from kafka_rolling_restart.roll.verify.protections import (
+    check_started_controllers,
+    require_protections,
+)
 from kafka_rolling_restart.roll.verify.quorum_settings import require_safe_quorum_after_tasks
 from kafka_rolling_restart.roll.waiting import lockouts
 from kafka_rolling_restart.roll.waiting.pauses import pause_or_ask
@@ -310,8 +315,11 @@ def _restart_batches(roll: Roll) -> None:
         done_before = len(roll.done)
         restart_batch(roll, batch)
         require_valid_certificates(roll, batch)
+        check_started_controllers(roll, batch)
         require_safe_quorum_after_tasks(roll, batch)
+        require_protections(roll)
         wait_after_restart(roll, batch)
+        require_protections(roll)  # a broker may have reported its settings only during the wait
         run_post_start_tasks(roll, batch)
         if len(roll.done) > done_before:
             lockouts.wait_until_ended(roll)

@@ -1,6 +1,6 @@
 """The settings that a broker is running with, and what its restart changes."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import NamedTuple
@@ -27,6 +27,8 @@ class RunningSettings:
     overridden_by: Mapping[str, DynamicSetting] = field(default_factory=dict)
     """The dynamic setting that applies instead of a static one, as Kafka lists it. See
     `find_override` in rules/settings.py."""
+    discarded: Mapping[str, DynamicSetting] = field(default_factory=dict)
+    """The dynamic settings that it lists, but does not apply. See rules/discards.py."""
 
     @property
     def dynamic(self) -> dict[str, str | None]:
@@ -75,8 +77,9 @@ class Change:
 
 @dataclass(frozen=True)
 class LostLine:
-    """A line that is gone from the properties file, with the result that data is lost. The
-    recovery marker keeps the first three fields."""
+    """A line that is gone from the properties file, or a dynamic setting that a start discards,
+    with the result that data is lost. The recovery marker does not keep the harm and the setting
+    of a topic."""
 
     line: str
     substitute: str
@@ -87,6 +90,7 @@ class LostLine:
     """What applies instead, and what that does."""
     topic_setting: str = ""
     """The setting of a topic that decides whether it loses records, if any topic does."""
+    is_dynamic: bool = False
 
     @property
     def name(self) -> str:
@@ -105,8 +109,14 @@ class OffsetsBeforeStop:
 
 class LossKind(Enum):
     LOST_LINES = auto()  # they are gone from the properties file
+    DISCARDED_SETTINGS = auto()  # only dynamic settings are lost
     EMPTY_BROKER = auto()  # it came back without its data
     LATE_DISK = auto()  # a disk was not mounted in time
+
+    @classmethod
+    def of_lines(cls, lines: Iterable[LostLine]) -> "LossKind":
+        is_dynamic = {lost.is_dynamic for lost in lines}
+        return cls.DISCARDED_SETTINGS if is_dynamic == {True} else cls.LOST_LINES
 
 
 @dataclass(frozen=True)
@@ -134,6 +144,8 @@ class DataLoss:
     old_volumes: tuple[str, ...] = ()
     """The anonymous volumes that its previous container has left behind, as NAME:DESTINATION.
     Only a recovery marker from a version before 1.10.4 has any."""
+    thread_counts: tuple[str, ...] = ()
+    """The lines to write, so that a start applies the dynamic settings. Empty if none is known."""
     late_disks: LateDisks = field(default_factory=LateDisks)
     """The disks that were not mounted in time."""
     stop_failure: str = ""

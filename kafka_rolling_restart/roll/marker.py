@@ -29,6 +29,8 @@ MAX_LOCKOUT_NAMES = 5
 MAX_SHORT_LINE_CHARS = 60
 # Version 1.5.0 stored this in place of a long list, even if it had not printed the list.
 UNLISTED_TOPICS = "the topics that the earlier run listed in its output"
+# In place of the substitute of a lost line, this marks a dynamic setting. See `_line_fields`.
+DYNAMIC = "dynamic"
 OLD_VOLUME = re.compile(r"[0-9a-f]{64}:/[^:`]*")
 
 
@@ -287,7 +289,7 @@ def _loss_entries(losses: Sequence[RecordedLoss]) -> list[dict[str, object]]:
 
 def _loss_fields(loss: DataLoss) -> dict[str, object]:
     return {
-        "lines": [(lost.line, lost.substitute, lost.intended) for lost in loss.lines],
+        "lines": [_line_fields(lost, loss) for lost in loss.lines],
         "replaced": loss.is_replaced,
         # what to restore: the file that has lost lines, or the disks of an empty broker
         "path": loss.path or ",".join(loss.late_disks.points or loss.old_volumes),
@@ -298,18 +300,35 @@ def _loss_fields(loss: DataLoss) -> dict[str, object]:
     }
 
 
+def _line_fields(lost: LostLine, loss: DataLoss) -> tuple[str, str, str]:
+    """A dynamic setting needs neither its substitute nor the intended line, but the thread counts.
+    Earlier versions read it as a line to restore, which also keeps the records."""
+    if lost.is_dynamic:
+        return lost.line, DYNAMIC, " ".join(loss.thread_counts)
+    return lost.line, lost.substitute, lost.intended
+
+
 def _parse_loss(fields: Mapping[str, Any]) -> DataLoss:
-    lines = tuple(LostLine(*map(str, words[:3])) for words in fields.get("lines", ()))
+    lines = []
+    thread_counts: tuple[str, ...] = ()
+    for words in fields.get("lines", ()):
+        line, substitute, intended = map(str, words[:3])
+        if substitute == DYNAMIC:
+            thread_counts = tuple(intended.split())
+            lines.append(LostLine(line, "", "", is_dynamic=True))
+        else:
+            lines.append(LostLine(line, substitute, intended))
     topics = str(fields.get("topics", UNLISTED_TOPICS))
     path = str(fields.get("path", ""))
     old_volumes = tuple(filter(OLD_VOLUME.fullmatch, path.split(",")))
-    kind = LossKind.LOST_LINES
+    kind = LossKind.of_lines(lines)
     if fields.get("emptied"):
         kind = LossKind.LATE_DISK if path.startswith("/") else LossKind.EMPTY_BROKER
     mount_points = tuple(path.split(",")) if kind is LossKind.LATE_DISK else ()
     return DataLoss(
         kind,
-        lines=lines,
+        lines=tuple(lines),
+        thread_counts=thread_counts,
         is_replaced=bool(fields.get("replaced")),
         path="" if old_volumes or mount_points else path,
         late_disks=LateDisks(mount_points),

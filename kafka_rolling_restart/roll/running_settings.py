@@ -25,6 +25,19 @@ def read_running_settings(roll: Roll, node: Broker) -> RunningSettings | Unreada
     return request_settings(roll.registry, roll.clock, node)
 
 
+def settings_of_all_brokers(roll: Roll) -> list[RunningSettings | Unreadable]:
+    """Return each broker's settings from before its restart. Those of brokers outside the plan are
+    requested here, once."""
+    brokers = [node for node in roll.brokers.values() if node.is_broker]
+    requests = {
+        broker.id: partial(read_running_settings, roll, broker)
+        for broker in brokers
+        if broker.id not in roll.running_settings
+    }
+    roll.running_settings.update(roll.clock.in_parallel(requests))
+    return [roll.running_settings[broker.id] for broker in brokers]
+
+
 def request_settings(
     registry: Registry, clock: Clock, broker: Broker, attempts: int = ATTEMPTS
 ) -> RunningSettings | Unreadable:

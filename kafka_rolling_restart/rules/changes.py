@@ -69,7 +69,7 @@ def _compare_setting(name: str, running: RunningSettings, upcoming: NextSettings
     # A line is no news if it is gone, is unedited, or only writes down the dynamic value.
     new = upcoming.values.get(name)
     known = filter(None, (dynamic.value, running.static.get(name)))
-    if not new or any(_is_same(name, new, value, upcoming) for value in known):
+    if not new or any(is_same_value(name, new, value, upcoming) for value in known):
         return None
     added_default = Change(name, NOT_SET, _shown(new, is_set=True))
     return _overridden(_compare_values(name, running, upcoming) or added_default, dynamic)
@@ -89,7 +89,7 @@ def _compare_values(name: str, running: RunningSettings, upcoming: NextSettings)
     old_value, new_value = in_effect(running, upcoming)
     old = old_value(name)
     new = new_value(name)
-    if _is_same(name, old, new, upcoming):
+    if is_same_value(name, old, new, upcoming):
         return None
     if name in NODE_IDS and (not is_set or new in map(old_value, NODE_IDS)):
         return None  # Kafka derives one of the two lines from the other
@@ -125,7 +125,7 @@ def _type(name: str, upcoming: NextSettings) -> str:
     return upcoming.definitions.get(LISTENER_PREFIX.sub("", name), Definition("")).type
 
 
-def _is_same(name: str, first: str, second: str, upcoming: NextSettings) -> bool:
+def is_same_value(name: str, first: str, second: str, upcoming: NextSettings) -> bool:
     """Return whether these are two ways of writing one value of a setting."""
     type_name = _type(name, upcoming)
 

@@ -9,12 +9,16 @@ from dataclasses import replace
 
 from kafka_rolling_restart.model.changes import Change, RunningSettings, Status
 from kafka_rolling_restart.model.next_settings import NextSettings
-from kafka_rolling_restart.rules.settings import AUTHORIZER, find_override, in_effect
+from kafka_rolling_restart.rules.settings import (
+    AUTHORIZER,
+    MIN_ISR,
+    ROLES,
+    find_override,
+    in_effect,
+)
 from kafka_rolling_restart.settings.obsolete import MIGRATION
 
 ALLOW_EVERYONE = "allow.everyone.if.no.acl.found"
-MIN_ISR = "min.insync.replicas"
-ROLES = "process.roles"
 ONLY_FOR_CONTROLLERS = (
     "alter.config.policy.class.name",
     "auto.leader.rebalance.enable",

@@ -7,6 +7,9 @@ from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 
 AUTHORIZER = "authorizer.class.name"
+CLIENT_AUTH = "ssl.client.auth"
+MIN_ISR = "min.insync.replicas"
+ROLES = "process.roles"
 # Kafka adds the missing one of these by itself.
 NODE_IDS = ("broker.id", "node.id")
 RETENTION_MS = {

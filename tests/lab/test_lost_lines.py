@@ -4,34 +4,30 @@ The brokers check their retention on Kafka's default schedule. Each test boots i
 because records of earlier tests would change the count, and keep the old segments from expiring.
 """
 
-import re
-import shutil
 import time
-from contextlib import closing
-from pathlib import Path
 
 import pytest
-from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
-from tests.support.clusters.reports import AS_JSON, report_of
+from tests.support.clusters.old_records import (
+    ARGUMENTS,
+    LOSES_DATA,
+    RECORDS,
+    START,
+    assert_nothing_is_lost,
+    count_records_after_election,
+    follow_recovery_steps,
+    produce_old_records,
+)
 
-from .base import PARTITIONS, TOPIC
 from .broker import ACTIVE_CONTROLLERS
-from .command import ExitCode, run_printed_command
+from .command import ExitCode
 from .containers import ContainerLab, why_no_containers
 from .daemon import wait_for
 from .host_scripts.process import LAUNCH_SCRIPT
 from .kraft import KraftLab
 from .lab import Lab
 
-ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval=0.5", "--check-count=2", AS_JSON)
-LOSES_DATA = "restart-loses-data"
 RETENTION = "log.retention.hours=720\n"
-TEN_DAYS_MS = 10 * 86_400_000
-RECORDS = 3000  # broker 1 is the preferred leader for a third of them
-RETENTION_WAIT_S = 120  # Kafka's first retention pass comes 30 s after its start
-PREFERRED_ELECTION = 0
-START = "service kafka start"
 
 
 def properties(host):
@@ -45,11 +41,7 @@ def write_old_records(lab):
         properties(host).write_text(properties(host).read_text() + RETENTION)
         host.restart()
     lab.wait_healthy()
-    old_ms = round(time.time() * 1000) - TEN_DAYS_MS
-    with closing(KafkaProducer(bootstrap_servers=lab.broker_list, acks="all")) as producer:
-        for number in range(RECORDS):
-            producer.send(TOPIC, b"record", partition=number % PARTITIONS, timestamp_ms=old_ms)
-        producer.flush()
+    produce_old_records(lab)
     return lab
 
 
@@ -62,64 +54,6 @@ def cluster(lab_cache):
 
 def drop_retention_command(host):
     return f"sed -i /log.retention.hours/d {properties(host)}"
-
-
-def count_records_after_election(lab):
-    """Count the topic's records. If broker 1 is running, first make it a leader again.
-
-    Followers adopt their leader's log start offset, so the count then reveals any records that
-    broker 1 has deleted.
-    """
-    if lab.hosts[0].is_up():
-        lab.wait_healthy()
-        with lab.admin() as admin:
-            admin.elect_leaders(
-                PREFERRED_ELECTION, {TOPIC: list(range(PARTITIONS))}, raise_errors=False
-            )
-            time.sleep(5)
-            (topic,) = admin.describe_topics([TOPIC])
-        assert any(partition["leader_id"] == 1 for partition in topic["partitions"])
-    partitions = [TopicPartition(TOPIC, number) for number in range(PARTITIONS)]
-    with closing(KafkaConsumer(bootstrap_servers=lab.broker_list[1:])) as consumer:
-        start_offsets = consumer.beginning_offsets(partitions)
-        return sum(
-            end_offset - start_offsets[name]
-            for name, end_offset in consumer.end_offsets(partitions).items()
-        )
-
-
-def follow_recovery_steps(lab, result, backup_directory):
-    """Follow the steps of the run's report. A later run gives commands for the broker's host."""
-    host = lab.hosts[0]
-    on_host = {"service kafka stop": host.stop, START: host.start}
-    for text, command in report_of(result).steps:
-        if command in on_host:
-            on_host[command]()
-        elif command:
-            command_result = run_printed_command(command, lab.env)
-            assert command_result.exit_code == 0, command_result.output
-        elif match := re.search(r"Restore (\S+) in ", text):
-            properties(host).write_text(f"{properties(host).read_text()}{match[1]}\n")
-        elif match := re.search(r"Move .* out of (\S+) on ", text):
-            assert list(Path(match[1]).glob(f"{TOPIC}-*"))
-            for partition in Path(match[1]).glob(f"{TOPIC}-*"):
-                shutil.move(partition, backup_directory)
-            Path(match[1], re.search(r"delete (\S+) there", text)[1]).unlink(missing_ok=True)
-    assert host.is_up()
-
-
-def assert_nothing_is_lost(lab, result, tmp_path, before_repair=lambda: None):
-    print(result.output)
-    time.sleep(RETENTION_WAIT_S)
-    assert count_records_after_election(lab) == RECORDS
-    assert result.exit_code == ExitCode.BROKER_DOWN
-    assert result.code == LOSES_DATA
-    assert result.commands == ()
-    assert not lab.hosts[0].is_up()
-
-    before_repair()
-    follow_recovery_steps(lab, result, tmp_path)
-    assert count_records_after_election(lab) == RECORDS
 
 
 @pytest.mark.parametrize("last_command", ["true", "false"], ids=["succeeds", "fails"])

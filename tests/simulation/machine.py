@@ -35,6 +35,7 @@ DATA_DIR = "/data"
 DEFINITIONS = b"""log.retention.hours INT 168
 log.cleanup.policy LIST delete
 min.insync.replicas INT 1
+num.replica.fetchers INT 1
 """
 FOREIGN_NODE_STOP_S = 10.0  # how long a node of another cluster takes to stop
 STOPS_FOREIGN_NODE = (FOREIGN_NODE, OWN_AND_FOREIGN_NODE)

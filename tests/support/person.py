@@ -15,6 +15,7 @@ FIXES = {
     Kind.LOCKOUT: r"(?i)find the cause in advertised|Clients were locked out of",
     Kind.MOVED: r"write listeners and advertised",
     Kind.CERTIFICATE: r"install a valid certificate",
+    Kind.UNPROTECTED: r"Restore authorizer",
     Kind.CRASH: r"If a change is the cause",
     Kind.UNVERIFIED: r"check NOW that the properties file",
 }

@@ -1,7 +1,8 @@
-"""Record what a real broker responds to DescribeConfigs, for `tests/support/samples`.
+"""Record what real brokers respond to DescribeConfigs, for `tests/support/samples`.
 
-The broker has log.retention.hours=720 in its file. Its settings are recorded before and after a
-dynamic log.retention.ms is set.
+A Kafka 4.1 broker has log.retention.hours=720 in its file. Its settings are recorded before and
+after a dynamic log.retention.ms is set. A Kafka 3.9 broker is recorded before and after a restart
+that discards its dynamic settings.
 """
 
 import json
@@ -16,7 +17,8 @@ from kafka_rolling_restart.registry.kafka.configs import BROKER_RESOURCE, TOPIC_
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.lab.broker import KAFKA_PORT
 from tests.lab.kraft import KraftLab
-from tests.support.samples.recorded_configs import FILE
+from tests.support.clusters.lab_edits import set_dynamic
+from tests.support.samples.recorded_configs import DISCARDS_FILE, FILE
 
 TOPICS = {
     "plain": {},
@@ -24,6 +26,20 @@ TOPICS = {
     "compacted": {"cleanup.policy": "compact"},
     "compacted-and-deleted": {"cleanup.policy": "compact,delete"},
 }
+# Kafka reports several of these values in another spelling.
+DYNAMIC_SETTINGS = {
+    "compression.type": "zstd",
+    "leader.replication.throttled.rate": "1000000",
+    "log.cleaner.io.max.bytes.per.second": "9223372036854775807",
+    "log.cleaner.min.cleanable.ratio": "0.40",
+    "log.cleanup.policy": "delete, compact",
+    "log.retention.bytes": "+0100000000000",
+    "log.retention.ms": "2592000000",
+    "min.insync.replicas": "2",
+    "num.replica.fetchers": "2",
+    "unclean.leader.election.enable": "FALSE",
+}
+PASSWORD = "listener.name.plaintext.ssl.key.password"
 
 
 def describe(lab, resource_type, name, keys=None):
@@ -77,12 +93,40 @@ def record(lab):
     }
 
 
-if __name__ == "__main__":
-    with KraftLab(brokers=1, combined=True, version="4.1") as single_broker_lab:
-        recording = record(single_broker_lab)
-    # Write one setting per line.
+def dynamic_settings(lab):
+    """Return the value in effect and the synonyms of each setting that a test needs."""
+    names = {*DYNAMIC_SETTINGS, PASSWORD, "log.retention.hours", "process.roles"}
+    return {
+        config.name: [
+            config.value,
+            [[item.name, item.value, item.source] for item in config.synonyms],
+        ]
+        for config in describe(lab, BROKER_RESOURCE, "1")
+        if config.name in names
+    }
+
+
+def record_discards(lab):
+    set_dynamic(lab, DYNAMIC_SETTINGS)
+    set_dynamic(lab, {PASSWORD: "1234"}, broker_id=1)
+    set_dynamic(lab, {"num.replica.fetchers": "4"})
+    applied = dynamic_settings(lab)
+    lab.hosts[0].restart()
+    lab.wait_healthy()
+    return {"applied": applied, "discarded": dynamic_settings(lab)}
+
+
+def write(file, recording):
+    """Write one setting per line."""
     sections = []
     for title, entries in recording.items():
         lines = [f"  {json.dumps(name)}: {json.dumps(entries[name])}" for name in sorted(entries)]
         sections.append(json.dumps(title) + ": {\n" + ",\n".join(lines) + "\n}")
-    FILE.write_text("{" + ",\n".join(sections) + "}\n")
+    file.write_text("{" + ",\n".join(sections) + "}\n")
+
+
+if __name__ == "__main__":
+    with KraftLab(brokers=1, combined=True, version="4.1") as single_broker_lab:
+        write(FILE, record(single_broker_lab))
+    with KraftLab(brokers=1, combined=True, version="3.9") as single_broker_lab:
+        write(DISCARDS_FILE, record_discards(single_broker_lab))

@@ -38,6 +38,7 @@ lab/test_daily.py::TestZooKeeper::test_tasks_run_around_the_stop
 INCIDENTS = {
     "DATA_LOSS": """
 lab/test_lost_lines.py::test_broker_is_left_stopped_if_an_upgrade_drops_its_retention[succeeds]
+lab/test_discarded_settings.py::test_broker_that_discards_its_retention_is_stopped_and_the_steps_keep_every_record
 systemd/test_late_disks.py::test_broker_that_boots_before_its_disk_is_stopped_and_the_steps_keep_every_record[late]
 """,
     "DOWN": """
@@ -62,6 +63,9 @@ lab/test_zookeeper_outages.py::test_upgrade_stops_at_the_first_broker_that_has_m
 """,
     "CERTIFICATE": """
 lab/test_credentials.py::test_task_that_installs_such_a_certificate_stops_the_roll_at_the_first_controller
+""",
+    "UNPROTECTED": """
+lab/test_lost_protections.py::test_authorizer_that_a_command_drops_stops_the_roll_and_the_steps_restore_it
 """,
     "CRASH": """
 systemd/test_crashes.py::test_crash_that_is_over_before_a_pause_ends_stops_the_roll

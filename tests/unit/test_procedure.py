@@ -27,6 +27,8 @@ from kafka_rolling_restart.roll.trouble.offline import OFFLINE, find_offline_par
 from kafka_rolling_restart.roll.trouble.stall_messages import describe_isolation, describe_lockout
 from kafka_rolling_restart.roll.verify import open_checks
 from kafka_rolling_restart.roll.verify.certificates import INSTALL_VALID_CERTIFICATE
+from kafka_rolling_restart.roll.verify.protections import protection_incident
+from kafka_rolling_restart.rules.protections import CONTROLLER_AUTHORIZER
 from kafka_rolling_restart.rules.replication import describe_without_metadata
 from tests.simulation.cli_world import CliWorld
 from tests.support.effort import effort
@@ -106,6 +108,9 @@ VARIANTS = {
         lambda _roll, node: Incident(
             Kind.CERTIFICATE, "", "not valid", (node.id,), (INSTALL_VALID_CERTIFICATE,)
         )
+    ),
+    "unprotected": Variant(
+        lambda *args: protection_incident(*args, [CONTROLLER_AUTHORIZER], "Restore authorizer")
     ),
     "crash": Variant(
         lambda *args: crashes._describe_crash(

@@ -29,7 +29,8 @@ def read_broker(session: Session, broker_id: int) -> RunningSettings:
     session.expect(result.error_code)
     static = {}
     defaults = {}
-    overridden_by = {}
+    listed = {}
+    discarded = {}
     for config in result.configs:
         for synonym in config.synonyms:
             if synonym.source == STATIC:
@@ -37,18 +38,40 @@ def read_broker(session: Session, broker_id: int) -> RunningSettings:
             elif synonym.source == DEFAULT and synonym.value is not None:
                 defaults[synonym.name] = synonym.value
         if dynamic := _find_dynamic(config):
-            overridden_by[config.name] = dynamic
-    return RunningSettings(static, _shared(tuple(sorted(defaults.items()))), overridden_by)
+            listed[config.name] = dynamic
+            if dynamic.name == config.name and _is_discarded(dynamic, config.value):
+                discarded[dynamic.name] = dynamic
+    applied = {name: dynamic for name, dynamic in listed.items() if dynamic.name not in discarded}
+    return RunningSettings(static, _shared(tuple(sorted(defaults.items()))), applied, discarded)
 
 
 def _find_dynamic(config: Any) -> DynamicSetting | None:
-    """Return the dynamic setting that applies. The synonyms are in the order of precedence."""
+    """Return the dynamic setting that should apply. The synonyms are in the order of precedence."""
     for synonym in config.synonyms:
         # a listener's own setting in the file still wins over a dynamic one for all listeners
         applies = synonym.name == config.name or not config.name.startswith("listener.name.")
         if synonym.source in (OF_BROKER, OF_CLUSTER) and applies:
             return DynamicSetting(synonym.name, synonym.value, synonym.source == OF_CLUSTER)
     return None
+
+
+def _is_discarded(dynamic: DynamicSetting, in_effect: str | None) -> bool:
+    """Kafka lists a dynamic setting as it was written, but the value in effect in its own spelling.
+    So only numbers and the cleanup policy are compared. Of those, ``in_effect`` is None if the
+    setting has no default."""
+    if dynamic.value is None:
+        return False
+    if dynamic.name == "log.cleanup.policy":
+        return _policies(dynamic.value) != _policies(in_effect or "")
+    try:
+        number = float(dynamic.value)
+        return in_effect is None or float(in_effect) != number
+    except ValueError:
+        return False
+
+
+def _policies(value: str) -> set[str]:
+    return set(value.replace(",", " ").split())
 
 
 @lru_cache(maxsize=16)  # brokers with the same Kafka have the same defaults

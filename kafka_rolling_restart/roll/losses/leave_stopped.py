@@ -24,6 +24,7 @@ from kafka_rolling_restart.restart.stop import Stop
 from kafka_rolling_restart.roll.losses.loss_messages import (
     LOSES_DATA,
     data_loss_incident,
+    name_lines,
     why_left_stopped,
 )
 from kafka_rolling_restart.roll.make_restart import restart_of
@@ -146,7 +147,7 @@ def _may_have_started(roll: Roll, node: Broker) -> bool:
 def _stop(roll: Roll, node: Broker) -> str:
     """Send the ordinary stop, and return what went wrong with it, or ""."""
     loss = roll.data_losses[node] = replace(roll.data_losses[node], has_run=True)
-    lines = " and ".join(f"`{lost.line}`" for lost in loss.lines)
+    lines = name_lines(loss.lines)
     text = f"has started without {lines}, so it is stopped again before it loses data"
     if loss.kind is LossKind.LATE_DISK:
         text = f"is being stopped, because {why_left_stopped(loss)}: {loss.reason}"

@@ -5,10 +5,11 @@ from collections.abc import Callable, Mapping, Sequence
 from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
 from kafka_rolling_restart.model.broker import Broker, counted, names
-from kafka_rolling_restart.model.changes import DataLoss, LossKind
+from kafka_rolling_restart.model.changes import DataLoss, LossKind, LostLine
 from kafka_rolling_restart.registry.base import Registry, tool_options
 from kafka_rolling_restart.roll.losses.disk_steps import close_gaps, mount_disks, require_mounts
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.rules.discards import Discard
 from kafka_rolling_restart.rules.hazards import (
     DELETE_TIERED_TOPICS,
     LOG_DIRS,
@@ -56,12 +57,56 @@ def describe_replacement(signs: Signs, harms: Mapping[str, str]) -> str:
     return text
 
 
+def name_lines(lines: Sequence[LostLine]) -> str:
+    return " and ".join(
+        f"the dynamic `{lost.line}`" if lost.is_dynamic else f"`{lost.line}`" for lost in lines
+    )
+
+
+def describe_discard(lost: LostLine, discard: Discard) -> str:
+    return f"its start discards {name_lines([lost])}{why_discarded(discard)}"
+
+
+def why_discarded(discard: Discard) -> str:
+    """Return a clause to append."""
+    if not discard.counts:
+        return ', and its log has the reason near "could not be applied"'
+    causes = " and ".join(
+        f"the dynamic {count.line} is not within a factor of two of the {count.at_start} that the "
+        "broker starts with"
+        for count in discard.counts
+    )
+    return f", because {causes} (KAFKA-20890)"
+
+
+def write_lines(lines: Sequence[str]) -> str:
+    """Return the remedy for discarded settings."""
+    return (
+        f"Write {' and '.join(lines)} into the properties file of every broker that has this fault"
+    )
+
+
+def delete_dynamic(lines: Sequence[LostLine]) -> str:
+    """Return the way to give up discarded settings on purpose."""
+    settings = " and ".join(lost.name for lost in lines)
+    return f"delete the dynamic {settings} with kafka-configs.sh"
+
+
 def describe_refusal(loss: DataLoss) -> str:
     return f"the restart would LOSE DATA: {loss.reason}. {_restore(loss)}. {way_past(loss)}"
 
 
 def _restore(loss: DataLoss) -> str:
-    lines = " and ".join(lost.line for lost in loss.lines)
+    sentences = []
+    if loss.kind is LossKind.LOST_LINES:
+        sentences.append(_restore_file(loss))
+    if discarded := [lost.line for lost in loss.lines if lost.is_dynamic]:
+        sentences.append(write_lines(loss.thread_counts or discarded))
+    return ". ".join(sentences)
+
+
+def _restore_file(loss: DataLoss) -> str:
+    lines = " and ".join(lost.line for lost in loss.lines if not lost.is_dynamic)
     if loss.is_replaced:
         return f"Restore the whole file{f' {loss.path}' if loss.path else ''}, not only {lines}"
     return f"Restore {lines or 'the lost line'} in {loss.path or 'its properties file'}"
@@ -72,18 +117,24 @@ def way_past(loss: DataLoss) -> str:
         return "If you have given up that disk on purpose, start the broker as it is"
     if loss.kind is LossKind.EMPTY_BROKER:
         return "To accept the loss instead, start the broker as it is"
-    if all(lost.name == TIERED_STORAGE for lost in loss.lines):
+    if loss.kind is LossKind.DISCARDED_SETTINGS:
+        return f"If you intend the change, {delete_dynamic(loss.lines)}"
+    return _way_past_lost_lines([lost for lost in loss.lines if not lost.is_dynamic])
+
+
+def _way_past_lost_lines(lines: Sequence[LostLine]) -> str:
+    if all(lost.name == TIERED_STORAGE for lost in lines):
         return f"If you intend the change, note that {DELETE_TIERED_TOPICS}"
-    if any(lost.intended == lost.substitute for lost in loss.lines):  # the file has that line
+    if any(lost.intended == lost.substitute for lost in lines):  # the file has that line
         return (
             "If you intend the change, restore the file first, and then make the change in a run "
             "without any other"
         )
-    lines = " and ".join(f"`{lost.intended}`" for lost in loss.lines if lost.name != TIERED_STORAGE)
-    text = f"If you intend the change, write {lines} into the file, or into its template"
-    if not all(lost.intended.startswith("log.retention.ms=") for lost in loss.lines):
+    intended = " and ".join(f"`{lost.intended}`" for lost in lines if lost.name != TIERED_STORAGE)
+    text = f"If you intend the change, write {intended} into the file, or into its template"
+    if not all(lost.intended.startswith("log.retention.ms=") for lost in lines):
         text += ", and make no other change in that run"  # or the file looks replaced
-    if any(lost.name == TIERED_STORAGE for lost in loss.lines):
+    if any(lost.name == TIERED_STORAGE for lost in lines):
         text += f". {DELETE_TIERED_TOPICS}"
     return text
 
@@ -155,6 +206,8 @@ def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
             "Before you resume the roll, fix the cause on every host, or add "
             "--no-configuration-check if you are emptying the brokers on purpose"
         )
+    elif losses[nodes[0]].kind is LossKind.DISCARDED_SETTINGS:
+        sentences.append("Resume the roll only once every broker's file has that fix")
     elif roll.tasks.post_stop:
         sentences.append(
             "Before you resume the roll, make your task or command keep the properties file"
@@ -177,12 +230,7 @@ def recovery_steps(
 ) -> tuple[Instruction, ...]:
     """Return the steps, beginning with ``stops``. With ``may_have_run``, something may have started
     a broker unseen."""
-    restores = [
-        f"{_restore(loss)}. If something generates the file, correct its template. Also check that "
-        "the log directory still has its data, because a new release can hide it"
-        for loss in losses.values()
-        if not loss.is_about_log_dirs
-    ]
+    restores = [_restore_step(loss) for loss in losses.values() if not loss.is_about_log_dirs]
     moves = []
     for node, loss in losses.items():
         if loss.kind is LossKind.LATE_DISK:
@@ -195,13 +243,31 @@ def recovery_steps(
         elif loss.has_run or loss.stop_failure:
             moves += _moves(node, loss)
         elif may_have_run and loss.topics:
-            moves.append(f"If {node} has never run without that line, skip the next two steps")
+            moves.append(
+                f"If {node} has never run without {what_is_lost(loss)}, skip the next two steps"
+            )
             moves += _moves(node, loss)
     starts = [_start(node, loss, start_command(node)) for node, loss in losses.items()]
     if any(loss.is_about_log_dirs for loss in losses.values()):
         starts += election_steps(election)
     fixes = [Instruction(text, place=Place.FIX) for text in (*restores, *moves)]
     return tuple(dict.fromkeys([*stops, *fixes, *starts]))
+
+
+def what_is_lost(loss: DataLoss) -> str:
+    if loss.kind is LossKind.DISCARDED_SETTINGS:
+        return "its dynamic settings"
+    return "its data" if loss.is_about_log_dirs else "that line"
+
+
+def _restore_step(loss: DataLoss) -> str:
+    text = f"{_restore(loss)}. If something generates the file, correct its template"
+    if loss.kind is LossKind.LOST_LINES:
+        text += (
+            ". Also check that the log directory still has its data, because a new release can "
+            "hide it"
+        )
+    return text
 
 
 def _start(node: Broker, loss: DataLoss, command: str) -> Instruction:

@@ -1,6 +1,7 @@
 """Refuse a restart that would delete data because the properties file has lost a line.
 
-`rules/hazards.py` finds such a line. A roll looks for it at four moments:
+`rules/hazards.py` finds such a line, and `rules/discards.py` a dynamic setting that a start
+discards, which is treated as one. A roll looks for it at four moments:
 
 1. In the preflight, which refuses the run.
 2. Right before the stop, because the file may have changed since.
@@ -24,8 +25,19 @@ from kafka_rolling_restart.roll.losses import loss_messages
 from kafka_rolling_restart.roll.losses.leave_stopped import leave_stopped
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.running_settings import read_running_settings, read_topic_settings
+from kafka_rolling_restart.roll.running_settings import (
+    read_running_settings,
+    read_topic_settings,
+    request_settings,
+)
 from kafka_rolling_restart.rules.changes import as_read_at_start
+from kafka_rolling_restart.rules.discards import (
+    Discard,
+    as_lines,
+    find_actual_discard,
+    find_certain_discard,
+    find_discarded_lines,
+)
 from kafka_rolling_restart.rules.hazards import (
     describe_topics_at_risk,
     find_lost_lines,
@@ -34,6 +46,7 @@ from kafka_rolling_restart.rules.hazards import (
     next_log_dirs,
     topics_at_risk,
 )
+from kafka_rolling_restart.rules.settings import ROLES
 
 ReadTopics = Callable[[], Mapping[str, Mapping[str, str]] | Unreadable]
 
@@ -43,13 +56,16 @@ def _find_loss(
     running: RunningSettings,
     upcoming: NextSettings,
     planned: NextSettings | None,
+    discard: Discard,
     read_topics: ReadTopics,
     is_before_stop: bool,
 ) -> DataLoss | None:
     sentences = []
     lines = []
     all_topics = []
-    for lost in find_lost_lines(running, upcoming, planned):
+    discarded = find_discarded_lines(running, upcoming, discard)
+    remaining = as_lines(running, discard)
+    for lost in (*find_lost_lines(running, upcoming, planned), *discarded):
         if (lost.line, lost.intended) in roll.harmless_lines:
             continue
         harm = lost.harm
@@ -59,7 +75,7 @@ def _find_loss(
                 topics = describe_topics_at_risk([lost])
                 harm += f" in {topics} (cannot list them: {own_settings.reason})"
                 all_topics.append(topics)
-            elif at_risk := topics_at_risk(lost, own_settings, running, upcoming):
+            elif at_risk := topics_at_risk(lost, own_settings, remaining, upcoming):
                 harm += f" in {loss_messages.name_topics(at_risk)}"
                 all_topics.append(loss_messages.name_topics(at_risk, most=len(at_risk)))
             else:
@@ -69,22 +85,28 @@ def _find_loss(
                     roll.harmless_lines.add((lost.line, lost.intended))
                 continue
         lines.append(lost)
-        sentences.append(f"`{lost.line}` is gone from its properties file. With {harm}")
+        if lost.is_dynamic:
+            sentences.append(f"{loss_messages.describe_discard(lost, discard)}. With {harm}")
+        else:
+            sentences.append(f"`{lost.line}` is gone from its properties file. With {harm}")
     if not lines:
         return None
+    kind = LossKind.of_lines(lines)
     signs = find_signs(running, upcoming, planned)
-    is_replaced = signs.is_file_replaced(ignored_names=[lost.name for lost in lines])
+    names = [lost.name for lost in lines]
+    is_replaced = kind is LossKind.LOST_LINES and signs.is_file_replaced(ignored_names=names)
     if is_replaced:
         harms = find_other_harms(running, upcoming)
         sentences.append(loss_messages.describe_replacement(signs, harms))
     return DataLoss(
-        LossKind.LOST_LINES,
+        kind,
         lines=tuple(lines),
         reason=". ".join(sentences),
         is_replaced=is_replaced,
         path=upcoming.path,
         topics=" and ".join(dict.fromkeys(all_topics)),
         log_dirs=next_log_dirs(running, upcoming),
+        thread_counts=discard.lines_to_write if any(lost.is_dynamic for lost in lines) else (),
     )
 
 
@@ -99,7 +121,8 @@ def describe_refusal(
     planned: NextSettings | None = None,
 ) -> str:
     """Return why a running broker must not be restarted with these settings, or ""."""
-    loss = _find_loss(roll, running, upcoming, planned, read_topics, is_before_stop=True)
+    discard = find_certain_discard(running, upcoming)
+    loss = _find_loss(roll, running, upcoming, planned, discard, read_topics, is_before_stop=True)
     return loss_messages.describe_refusal(loss) if loss else ""
 
 
@@ -115,6 +138,8 @@ def require_safe_stop(roll: Roll, node: Broker) -> None:
         return
     configuration = roll.hosts[node.id].last_configuration
     planned = roll.planned_settings.get(node.id)
+    if ROLES in running.static or (planned and planned.has(ROLES)):
+        running = roll.running_settings[node.id] = _with_current_dynamic(roll, node, running)
     if configuration.settings is None:
         if planned is not None:
             reason = f"the check on its host did not complete: {configuration.why_unchecked}"
@@ -124,6 +149,14 @@ def require_safe_stop(roll: Roll, node: Broker) -> None:
     if refusal := describe_refusal(roll, running, configuration.settings, read_topics, planned):
         raise EndedEarly(f"{node} was not stopped: {refusal}", code=LOSES_DATA)
     roll.planned_settings[node.id] = configuration.settings
+
+
+def _with_current_dynamic(roll: Roll, node: Broker, running: RunningSettings) -> RunningSettings:
+    """Operators raise a thread count during a roll, so that replicas catch up sooner."""
+    now = request_settings(roll.registry, roll.clock, node, attempts=1)
+    if isinstance(now, Unreadable):
+        return running
+    return replace(running, overridden_by=now.overridden_by, discarded=now.discarded)
 
 
 def _warn_unchecked(roll: Roll, node: Broker, reason: str) -> None:
@@ -141,7 +174,8 @@ def check_file(roll: Roll, node: Broker, running: RunningSettings) -> NextSettin
     """Leave a broker stopped if the file on its host loses data. Return the file's settings."""
     configuration = roll.hosts[node.id].read_stopped_configuration()
     if configuration.settings is not None:
-        if loss := _find_loss_after_stop(roll, node, running, configuration.settings):
+        discard = find_certain_discard(running, configuration.settings)
+        if loss := _find_loss_after_stop(roll, node, running, configuration.settings, discard):
             leave_stopped(roll, node, loss)
     elif node.id in roll.planned_settings and configuration.why_unchecked:
         text = (
@@ -158,15 +192,16 @@ def find_loss_after_start(
     roll: Roll, node: Broker, before: RunningSettings, now: RunningSettings
 ) -> DataLoss | None:
     """Return the loss if a broker has started with settings that lose data."""
-    before = replace(before, overridden_by=now.overridden_by)
+    discard = find_actual_discard(now, before)
+    before = replace(before, overridden_by={**now.overridden_by, **discard.settings})
     read = as_read_at_start(now, roll.planned_settings.get(node.id))
-    loss = _find_loss_after_stop(roll, node, before, read)
+    loss = _find_loss_after_stop(roll, node, before, read, discard)
     return replace(loss, has_run=True) if loss else None
 
 
 def _find_loss_after_stop(
-    roll: Roll, node: Broker, before: RunningSettings, settings: NextSettings
+    roll: Roll, node: Broker, before: RunningSettings, settings: NextSettings, discard: Discard
 ) -> DataLoss | None:
     planned = roll.planned_settings.get(node.id)
     read_topics = partial(read_topic_settings, roll.registry, roll.clock)
-    return _find_loss(roll, before, settings, planned, read_topics, is_before_stop=False)
+    return _find_loss(roll, before, settings, planned, discard, read_topics, is_before_stop=False)

@@ -3,11 +3,11 @@
 Something may start a broker that was left stopped. The cluster then looks healthy, but an election
 spreads the loss, and the next restart repeats it on another broker.
 
-A record ends when its broker runs with a line that an operator has chosen, runs under a dynamic
-override, or has been removed from the cluster. The record of the line for tiered storage also ends
-once no topic is tiered. The record of a broker that came back empty ends once it runs again,
-because starting it accepts the loss. --no-configuration-check applies to one run, and ends no
-record.
+A record ends when its broker runs with a line that an operator has chosen, applies a dynamic
+override, or has been removed from the cluster. The record of a discarded setting ends when the
+broker applies it, or no longer needs it. The record of the line for tiered storage also ends once
+no topic is tiered. The record of a broker that came back empty ends once it runs again, because
+starting it accepts the loss. --no-configuration-check applies to one run, and ends no record.
 """
 
 from collections.abc import Callable
@@ -18,20 +18,23 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import Refused, RegistryUnavailable
 from kafka_rolling_restart.incident import Incident, Kind
 from kafka_rolling_restart.model.broker import Broker, names
-from kafka_rolling_restart.model.changes import LossKind, Unreadable
+from kafka_rolling_restart.model.changes import LossKind, LostLine, RunningSettings, Unreadable
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.losses.loss_messages import (
     LOSES_DATA,
     SPREADS,
+    name_lines,
     recovery_steps,
     stop_step,
     way_past,
+    what_is_lost,
     why_left_stopped,
 )
 from kafka_rolling_restart.roll.marker import RecordedLoss, RecoveryMarker
 from kafka_rolling_restart.roll.running_settings import read_topic_settings, request_settings
 from kafka_rolling_restart.roll.trouble.stall_messages import with_fix_for_lockouts
+from kafka_rolling_restart.rules.discards import is_still_discarded
 from kafka_rolling_restart.rules.hazards import TIERED_STORAGE, find_tiered_topics, is_still_lost
 
 
@@ -104,7 +107,7 @@ class RecordedLosses:
         if isinstance(running, Unreadable):
             state = f"may be LOSING DATA, but its settings cannot be read ({running.reason})"
             return _Lasting(record, state)
-        lines = [lost for lost in record.loss.lines if is_still_lost(lost, running)]
+        lines = [lost for lost in record.loss.lines if _is_lasting(lost, running)]
         if any(lost.name != TIERED_STORAGE or self._may_have_tiered_topics() for lost in lines):
             return _Lasting(record, "was started, and is LOSING DATA", is_losing=True)
         return None
@@ -140,11 +143,7 @@ class RecordedLosses:
         for finding in lasting:
             node = finding.record.node
             loss = finding.record.loss
-            when = "if it is running without that line"
-            if finding.is_losing:
-                when = "NOW"
-            elif loss.is_about_log_dirs:
-                when = "if it is running without its data"
+            when = "NOW" if finding.is_losing else f"if it is running without {what_is_lost(loss)}"
             stops.append(stop_step(node, self.commands_of(node)[0], when))
             losses[node] = replace(loss, has_run=loss.has_run or finding.is_losing)
         steps = recovery_steps(
@@ -156,10 +155,16 @@ class RecordedLosses:
         return Refused(". ".join(sentences), code=LOSES_DATA, incidents=incidents)
 
 
+def _is_lasting(lost: LostLine, running: RunningSettings) -> bool:
+    return is_still_discarded(lost, running) if lost.is_dynamic else is_still_lost(lost, running)
+
+
 def _describe(record: RecordedLoss) -> str:
-    lines = " and ".join(f"`{lost.line}`" for lost in record.loss.lines) or "a line"
+    lines = name_lines(record.loss.lines) or "a line"
     finding = f"its properties file had lost {lines}"
-    if record.loss.kind is LossKind.LATE_DISK:
+    if record.loss.kind is LossKind.DISCARDED_SETTINGS:
+        finding = f"its start discards {lines}"
+    elif record.loss.kind is LossKind.LATE_DISK:
         finding = why_left_stopped(record.loss)
     elif record.loss.kind is LossKind.EMPTY_BROKER:
         finding = "it had come back without its data"

@@ -44,6 +44,7 @@ from kafka_rolling_restart.roll.trouble import clients, replication
 from kafka_rolling_restart.roll.trouble.failed_disks import advise_on_failed_disks
 from kafka_rolling_restart.roll.verify.certificates import report_earliest_expiry, with_certificates
 from kafka_rolling_restart.roll.verify.changes import report_changes, with_changes
+from kafka_rolling_restart.roll.verify.protections import with_lost_protections
 from kafka_rolling_restart.roll.verify.quorum_settings import with_quorum_risks
 from kafka_rolling_restart.roll.waiting import lockouts
 from kafka_rolling_restart.roll.waiting.leaders import WITHOUT_ELECTIONS
@@ -76,6 +77,7 @@ def preflight(
     checked = _check_hosts(roll, readings, controller)
     ready = with_certificates(roll, {node.id: checked[node.id] for node in roll.plan})
     ready = with_changes(roll, ready)
+    ready = with_lost_protections(roll, ready)
     ready = with_foreseen_losses(roll, ready)
     ready = with_quorum_risks(roll, ready)
     findings = make_findings(

@@ -17,6 +17,7 @@ from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA
 from kafka_rolling_restart.roll.losses.lost_lines import describe_refusal
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_topic_settings
+from kafka_rolling_restart.roll.verify.discards import CHANGES, find_discard_warning
 from kafka_rolling_restart.rules.certificates import find_certificate_changes
 from kafka_rolling_restart.rules.changes import as_read_at_start, compare, with_outcome
 from kafka_rolling_restart.rules.controller_settings import (
@@ -24,8 +25,8 @@ from kafka_rolling_restart.rules.controller_settings import (
     describe_lower_min_isr,
     describe_migration,
 )
+from kafka_rolling_restart.rules.discards import find_certain_discard
 
-CHANGES = "setting-changes"
 VERSION = re.compile(r"[\d.]*\d")
 
 
@@ -47,12 +48,22 @@ def with_changes(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readin
         is_compared = False
         if host.settings is not None:
             roll.planned_settings[node.id] = host.settings
+        warning = None
+        if isinstance(running, RunningSettings):
+            warning = find_discard_warning(running, host.settings)
+        if warning:
+            roll.discard_warnings[node.id] = warning
+            judged[node.id] = replace(host, warnings=(*host.warnings, warning))
         if isinstance(running, RunningSettings) and host.settings is not None:
             is_compared = True
-            edits = compare(running, host.settings, is_upgrade=bool(upgrade))
+            is_discarded = bool(find_certain_discard(running, host.settings).counts)
+            compared = replace(running, overridden_by={}) if is_discarded else running
+            edits = compare(compared, host.settings, is_upgrade=bool(upgrade))
             changes += [_with_command(roll, node, change) for change in edits]
             if refusal := describe_refusal(roll, running, host.settings, read_topics):
                 problem = Problem(refusal, code=LOSES_DATA)
+                # the refusal replaces the warning about the next start, which it would repeat
+                host = judged[node.id] if running.discarded else host
                 judged[node.id] = replace(host, problems=(*host.problems, problem))
         records.append(replace(record, changes=tuple(changes), were_settings_compared=is_compared))
     roll.update_progress(records=tuple(records))
@@ -121,7 +132,7 @@ def _report_if_unedited(roll: Roll) -> None:
     compared = [record.broker for record in records if record.were_settings_compared]
     compared = [node for node in compared if roll.planned_settings[node.id].is_path_certain]
     has_edits = any(change.is_setting for record in records for change in record.changes)
-    if compared and not has_edits:
+    if compared and not has_edits and not roll.discard_warnings:
         text = (
             f"no setting of {name_ids(compared)} differs from the properties file; passwords, "
             "plugin settings (such as super.users), JVM options and the defaults of a new Kafka "
@@ -166,7 +177,12 @@ def report_applied_changes(
 ) -> None:
     """Report what the restart of a node has changed. Call this once, for its last process."""
     read = as_read_at_start(after, roll.planned_settings.get(node.id))
-    before = replace(before, overridden_by=after.overridden_by)
+    overrides = {
+        name: setting
+        for name, setting in after.overridden_by.items()
+        if name not in before.discarded
+    }
+    before = replace(before, overridden_by=overrides)
     actual = [_with_command(roll, node, change) for change in compare(before, read)]
     record = roll.record(node)
     expected = list(record.changes)

@@ -3,7 +3,6 @@ restart during which a task may have changed the file."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.base import Readiness
@@ -14,7 +13,7 @@ from kafka_rolling_restart.model.next_settings import NextSettings, SuperUsers
 from kafka_rolling_restart.model.severity import SKIP_CHECK, Fault, Moment, Severity
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.running_settings import read_running_settings
+from kafka_rolling_restart.roll.running_settings import settings_of_all_brokers
 from kafka_rolling_restart.rules.quorum_settings import (
     QuorumRisk,
     find_comma,
@@ -87,7 +86,7 @@ def require_safe_quorum_after_tasks(roll: Roll, batch: Sequence[Broker]) -> None
     Call this after `require_valid_certificates`, which has checked such hosts again."""
     messages = []
     for node in batch:
-        if not node.is_controller or not _was_checked_after_tasks(roll, node):
+        if not node.is_controller or not was_checked_after_tasks(roll, node):
             continue
         started_with = _as_edited(roll.hosts[node.id].last_configuration.settings)
         earlier_risks = _find_risks(roll, node, _as_edited(roll.quorum_settings.get(node.id)))
@@ -112,7 +111,7 @@ def require_safe_quorum_after_tasks(roll: Roll, batch: Sequence[Broker]) -> None
         raise EndedEarly(". ".join([*messages, CORRECT_SOURCE]), code=BROKEN)
 
 
-def _was_checked_after_tasks(roll: Roll, node: Broker) -> bool:
+def was_checked_after_tasks(roll: Roll, node: Broker) -> bool:
     severity = roll.hosts[node.id].severity(Fault.CONFIGURATION, Moment.BEFORE_STOP)
     is_back = node in roll.done and roll.watch.known_jvm(node.id) is not None
     return is_back and severity is Severity.WARNING
@@ -139,18 +138,10 @@ def _find_risks(roll: Roll, node: Broker, upcoming: NextSettings | None) -> list
 
 
 def _may_have_acls(roll: Roll) -> bool:
-    """Return whether a broker had an authorizer before this roll, or may have had one. The settings
-    of brokers outside the plan are requested here, once."""
-    brokers = [node for node in roll.brokers.values() if node.is_broker]
-    requests = {
-        broker.id: partial(read_running_settings, roll, broker)
-        for broker in brokers
-        if broker.id not in roll.running_settings
-    }
-    roll.running_settings.update(roll.clock.in_parallel(requests))
+    """Return whether a broker had an authorizer before this roll, or may have had one."""
     return any(
         isinstance(running, Unreadable) or running.static.get(AUTHORIZER)
-        for running in (roll.running_settings[broker.id] for broker in brokers)
+        for running in settings_of_all_brokers(roll)
     )
 
 

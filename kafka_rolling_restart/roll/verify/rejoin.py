@@ -28,7 +28,9 @@ from kafka_rolling_restart.roll.losses.lost_lines import check_file, find_loss_a
 from kafka_rolling_restart.roll.losses.lost_records import OffsetComparison
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import ATTEMPTS, request_settings
-from kafka_rolling_restart.roll.verify.changes import CHANGES, report_applied_changes
+from kafka_rolling_restart.roll.verify.changes import report_applied_changes
+from kafka_rolling_restart.roll.verify.discards import CHANGES, warn_after_start
+from kafka_rolling_restart.roll.verify.protections import check_started_broker
 
 MEMBERSHIP_POLL_S = 3.0
 OFFSETS_POLL_S = 0.5
@@ -282,6 +284,9 @@ class RejoinCheck:
         if self._old_settings and process.settings and not self._has_reported_changes:
             self._has_reported_changes = True
             report_applied_changes(self._roll, self._node, self._old_settings, process.settings)
+            if process.are_settings_safe:  # otherwise, the steps for its loss come first
+                warn_after_start(self._roll, self._node, process.settings)
+                check_started_broker(self._roll, self._node, self._old_settings, process.settings)
 
     def _wait_for_data_check(self, process: _Process) -> None:
         clock = self._roll.clock

@@ -151,6 +151,8 @@ class FakeState(StrictAttributes):
     configs: dict[str, dict[str, str]] = field(default_factory=dict)  # other settings, by topic
     # The synonyms of each broker setting, each as (name, value, source).
     broker_settings: dict[str, list[tuple[str, str | None, int]]] = field(default_factory=dict)
+    # The value of a broker setting, if it is not that of its first synonym.
+    values_in_effect: dict[str, str | None] = field(default_factory=dict)
     # Each topic's settings other than min.insync.replicas, each as (value, source).
     topic_settings: dict[str, dict[str, tuple[str, int]]] = field(default_factory=dict)
     # Topics that inherit min.insync.replicas from the brokers.
@@ -686,6 +688,7 @@ class Session(StrictAttributes):
         configs = []
         for name, synonyms in self._state.broker_settings.items():
             _, value, source = synonyms[0]
+            value = self._state.values_in_effect.get(name, value)
             listed = [dict(zip(("name", "value", "source"), row, strict=True)) for row in synonyms]
             config = {"name": name, "value": value, "config_source": source}
             configs.append(config | {"synonyms": listed if request.include_synonyms else []})

@@ -8,6 +8,7 @@ from kafka_rolling_restart.model.changes import Status
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.rules.changes import compare
+from kafka_rolling_restart.rules.discards import find_actual_discard
 from kafka_rolling_restart.rules.hazards import find_lost_lines
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.support.fakes.kafka import FakeKafka, FakeState
@@ -82,6 +83,23 @@ def test_setting_of_a_listener_wins_over_a_dynamic_one_for_all_listeners():
 
     assert running.static == {listener_setting: "7"}
     assert running.overridden_by == {}
+
+
+def test_no_applied_setting_is_taken_for_discarded_whatever_its_spelling():
+    running = read_running_settings(FakeState(**recorded_configs.dynamic_settings("applied")))
+
+    assert running.discarded == {}
+    assert running.dynamic["log.cleanup.policy"] == "delete, compact"
+    assert running.dynamic["listener.name.plaintext.ssl.key.password"] is None
+
+
+def test_discarded_settings_override_nothing():
+    running = read_running_settings(FakeState(**recorded_configs.dynamic_settings("discarded")))
+
+    harmful = {RETENTION_MS, "log.retention.bytes", "log.cleanup.policy", "min.insync.replicas"}
+    assert running.discarded.keys() > harmful
+    assert running.overridden_by.keys().isdisjoint(running.discarded)
+    assert find_actual_discard(running).lines_to_write == ("num.replica.fetchers=4",)
 
 
 def test_missing_acl_raises_instead_of_returning_no_settings():

@@ -40,7 +40,9 @@ class QuorumWorld(CliWorld):
         return VOTERS
 
     def file_of(self, server):
-        return self.file
+        if self.file is None or server.is_broker:
+            return self.file
+        return self.file | AUTHORIZER
 
     def findings_of(self, server):
         if self.super_users and server.is_voter:

@@ -1,0 +1,99 @@
+"""A simulated KRaft cluster whose nodes have files of their own, and dynamic settings."""
+
+import pytest
+
+from kafka_rolling_restart.errors import Refused
+from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
+from tests.simulation.cli_world import CliWorld
+from tests.simulation.schedule import Schedule
+from tests.support.worlds.schedules import HEALTHY_BROKER
+
+FETCHERS = "num.replica.fetchers"
+DEFAULTS = {
+    "log.cleanup.policy": "delete",
+    "log.retention.hours": "168",
+    "min.insync.replicas": "1",
+    FETCHERS: "1",
+}
+
+
+class SettingsWorld(CliWorld):
+    """Nodes 1 to 3 are brokers, and 4 to 6 are dedicated controllers. As in Kafka 3.9, a start
+    discards the ``dynamic`` settings if the fetchers are out of range, unless it ``has_snapshot``.
+    """
+
+    is_confirmed = False
+    has_snapshot = False
+    can_read_files = True
+    is_edited = True
+
+    def __init__(self, lines=None, version="3.9.1", roles="broker", **schedule):
+        self.dynamic = {}
+        self.files = {}
+        self._starts = {}  # by process: what it has read, and whether it has discarded the rest
+        super().__init__(Schedule(brokers=(HEALTHY_BROKER,) * 3, **schedule))
+        for server in self.servers:
+            server.installed_version = version
+            self.files[server.id] = ({"process.roles": roles} if roles else {}) | (lines or {})
+            self._start_of(server)
+        self.registry.running_settings = self._running_settings
+
+    def edit(self, lines, ids=(1, 2, 3)):
+        """Change the files. A value of None removes its line."""
+        for node_id in ids:
+            self._start_of(self.servers[node_id - 1])
+            edited = self.files[node_id] | lines
+            self.files[node_id] = {
+                name: edited[name] for name in edited if edited[name] is not None
+            }
+
+    def edit_while_stopped(self, lines):
+        def edit(server, _task):
+            self.edit(lines, [server.id])
+
+        self.on_task_finished = edit
+
+    def refusal(self, *options):
+        """Return the errors of a run that must be refused before any stop."""
+        stops = len(self.stops)
+        with pytest.raises(Refused):
+            self.run_cli(*options)
+        assert len(self.stops) == stops
+        return "".join(self.console.errors)
+
+    def file_of(self, server):
+        return self.files.get(server.id) if self.can_read_files else None
+
+    def findings_of(self, server):
+        since_start_ms = 60_000 if self.is_edited and len(server.jvms) == 1 else -60_000
+        yield f"check_properties_changed {server.jvm.start_ms + since_start_ms}"
+
+    def after_plan(self):
+        pass
+
+    def restart_plan(self):
+        self.after_plan()
+        return super().restart_plan()
+
+    def _setup(self, argv):
+        if self.is_confirmed:
+            argv.remove("--no-confirm")
+        command = ["--while-stopped=upgrade"] if self.schedule.post_stop else []
+        return super()._setup([*argv, *command, "--check-count=2"])
+
+    def _start_of(self, server):
+        file = self.files[server.id]
+        at_start = int(file.get(FETCHERS, 1))
+        fetchers = int(self.dynamic.get(FETCHERS, at_start))
+        is_rejected = "process.roles" in file and not at_start // 2 <= fetchers <= at_start * 2
+        start = (file, is_rejected and not self.has_snapshot)
+        return self._starts.setdefault((server.id, len(server.jvms)), start)
+
+    def _running_settings(self, node_id):
+        static, has_discarded = self._start_of(self.servers[node_id - 1])
+        applied = {}
+        discarded = {}
+        for name, value in self.dynamic.items():
+            is_lost = has_discarded and value != (DEFAULTS | static).get(name)
+            (discarded if is_lost else applied)[name] = DynamicSetting(name, value, True)
+        return RunningSettings(static, DEFAULTS, applied, discarded)
