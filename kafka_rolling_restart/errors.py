@@ -168,9 +168,12 @@ class SshError(Exception):
 class LoginRefused(SshError):
     """A host or its jump host has refused our credentials."""
 
-    def __init__(self, message: str, *, is_by_jump_host: bool) -> None:
+    def __init__(
+        self, message: str, *, is_by_jump_host: bool, has_sent_password: bool = False
+    ) -> None:
         super().__init__(message, code="login-refused")
         self.is_by_jump_host = is_by_jump_host
+        self.has_sent_password = has_sent_password
 
 
 # returns the reason not to send a command now, or "" if it may be sent

@@ -43,11 +43,23 @@ def test_match_exec_renews_a_refused_certificate(harness, certificate, renewing_
     run_on(host, "true")
     certificate.expire()
 
-    with pytest.raises(SshError):
-        run_on(host, "true")
-
     assert run_on(host, "true").status == 0
     assert count_refused_logins(harness.sshd(2), at_least=1) == 1
+
+
+@pytest.mark.parametrize("pushing_host", [1, 2], ids=["host", "jump host"])
+def test_match_exec_pushes_a_key_again_that_has_expired(harness, pushing_host):
+    """EC2 Instance Connect pushes a plain key, which the host forgets after a minute."""
+    sshd = harness.sshd(pushing_host)
+    push = f"cp {harness.ssh / KEY}.pub {sshd.authorized_keys}"
+    harness.configure(f'Match originalhost n{pushing_host} exec "{push}"\nHost n1\n  ProxyJump n2')
+    host = harness.host("n1")
+    run_on(host, "true")
+    sshd.authorized_keys.write_text("")
+
+    assert run_on(host, "true").status == 0
+    assert count_refused_logins(sshd, at_least=1) == 1
+    assert host.login_refusal is None
 
 
 def test_certificate_that_is_known_to_have_expired_costs_no_failed_login(harness, certificate):
@@ -76,7 +88,7 @@ def test_parallel_logins_share_one_renewal(harness, certificate, tmp_path):
     with pytest.raises(SshError):
         host.keep_open(3)
 
-    assert count_refused_logins(harness.sshd(1), at_least=4) == 1 + 3
+    assert count_refused_logins(harness.sshd(1), at_least=5) == 2 + 3
     assert calls.read_text() == "\n"
 
 

@@ -81,6 +81,7 @@ class SshHost:
         self._has_logged_in = False
         self._renewal_lock = threading.Lock()
         self._renewed_at = -math.inf
+        self._has_match_commands = False  # the last renewal has run any
         self._refused_at = -math.inf
         self.is_unreachable = False  # nothing has responded to the latest login
         self.login_refusal: LoginRefusal | None = None  # if the latest login was refused
@@ -94,12 +95,11 @@ class SshHost:
         """Log in. Raises `SshError` with what to do next. Compression makes the queries fit through
         a thin link, because each of them uploads a script.
 
-        A refused login is not repeated here. Servers count failures, and from OpenSSH 9.8 on, three
-        of them in a short time block this machine (PerSourcePenalties).
+        A refused login is repeated here only after a renewal. Servers count failures, and from
+        OpenSSH 9.8 on, three of them in a short time block this machine (PerSourcePenalties).
         """
-        self._renew_if_due()
         try:
-            session = self._log_in(compresses)
+            session = self._log_in_with_renewal(compresses)
         except LoginRefused as error:
             earlier = self.login_refusal
             self._refused_at = self._clock.now()
@@ -120,16 +120,32 @@ class SshHost:
         self._has_logged_in = True
         return session
 
-    def _renew_if_due(self) -> None:
-        """Run `Match exec` if a certificate has expired, or a login that once worked was refused.
-        Logins in parallel share one renewal, which may rewrite the files that they read."""
+    def _log_in_with_renewal(self, compresses: bool) -> "SshSession":
+        """Run `Match exec` first if it may be needed. Otherwise, the first refusal of a login that
+        once worked gets one more try, if that has run a command. A key shows no expiry."""
+        began = self._clock.now()
         now = datetime.now(timezone.utc)
         has_expired = any(certificate.expires_at <= now for certificate in self.certificates)
-        if not has_expired and not (self._has_logged_in and self.login_refusal):
-            return
+        was_refused = self._has_logged_in and self.login_refusal
+        if has_expired or was_refused or self._has_match_commands:
+            self._renew(unless_since=began - RENEW_EVERY_S)
+            return self._log_in(compresses)
+        try:
+            return self._log_in(compresses)
+        except LoginRefused as error:
+            if not self._has_logged_in or error.has_sent_password:
+                raise
+            self._renew(unless_since=began)
+            if not self._has_match_commands:
+                raise
+        return self._log_in(compresses)
+
+    def _renew(self, unless_since: float) -> None:
+        """Logins in parallel share one renewal, which may rewrite the files that they read."""
         with self._renewal_lock:
-            if self._clock.now() - self._renewed_at > RENEW_EVERY_S:
-                self._clock.call_in_thread(partial(run_match_commands, self._target))
+            if self._renewed_at < unless_since:
+                renew = partial(run_match_commands, self._target)
+                self._has_match_commands = self._clock.call_in_thread(renew)
                 self._renewed_at = self._clock.now()
 
     def _log_in(self, compresses: bool) -> "SshSession":

@@ -388,16 +388,27 @@ class SshConfig:
         return tuple(jump_hosts)
 
 
-def run_match_commands(target: Target) -> None:
+def run_match_commands(target: Target) -> bool:
     """Run `ssh -G` again for a host and its jump hosts, because a command of `Match exec` may renew
-    a certificate. The settings stay as they were."""
+    a certificate or push a key. Return whether it has run any. The settings stay as they were."""
+    logs = []
     for host in (target, *target.via):
         with suppress(UsageError):  # the login then says what is wrong
-            _ssh_g(host.name, host.options)
+            logs.append(_run_ssh_g(host.name, ["-v", *host.options]).stderr)
+    return any("Executing command:" in log for log in logs)
 
 
 def _ssh_g(name: str, arguments: Sequence[str]) -> Settings:
-    """Return what `ssh -G` prints. Raises `UsageError` with its message if it fails."""
+    """Return what `ssh -G` prints. Raises `UsageError`."""
+    settings: Settings = {}
+    for line in _run_ssh_g(name, arguments).stdout.split("\n"):
+        keyword, _, value = line.partition(" ")
+        settings.setdefault(keyword, []).append(value)
+    return settings
+
+
+def _run_ssh_g(name: str, arguments: Sequence[str]) -> subprocess.CompletedProcess[str]:
+    """Raises `UsageError` with its message if it fails."""
     try:
         completed = subprocess.run(
             ["ssh", "-G", "-T", "-o", "ControlPath=%C", *arguments, name],  # for `_tokens`
@@ -412,11 +423,7 @@ def _ssh_g(name: str, arguments: Sequence[str]) -> Settings:
     if completed.returncode:
         lines = [line for line in completed.stderr.splitlines() if ": terminating, " not in line]
         raise _invalid(name, "; ".join(lines).rstrip("."))
-    settings: Settings = {}
-    for line in completed.stdout.split("\n"):
-        keyword, _, value = line.partition(" ")
-        settings.setdefault(keyword, []).append(value)
-    return settings
+    return completed
 
 
 def _invalid(name: str, reason: str) -> UsageError:

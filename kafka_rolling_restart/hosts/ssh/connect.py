@@ -31,6 +31,7 @@ from kafka_rolling_restart.hosts.ssh.known_hosts import (
 from kafka_rolling_restart.hosts.ssh.login import (
     AgentUnavailable,
     Credentials,
+    PasswordLoginFailed,
     Transport,
     log_in_without_credentials,
 )
@@ -359,7 +360,11 @@ class Connecting:
         text = f"{self._place(target)}: {reason}"
         if not isinstance(error, paramiko.AuthenticationException):
             return SshError(text, code="ssh-unreachable")
-        return LoginRefused(text, is_by_jump_host=target is not self._target)
+        return LoginRefused(
+            text,
+            is_by_jump_host=target is not self._target,
+            has_sent_password=isinstance(error, PasswordLoginFailed),
+        )
 
     def _incompatible(self, target: Target, error: str) -> SshError:
         for word, (setting, known) in ALGORITHMS.items():

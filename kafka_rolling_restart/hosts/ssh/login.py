@@ -51,6 +51,10 @@ class AgentUnavailable(paramiko.AuthenticationException):
     """A login had nothing to offer but the keys of the SSH agent, which does not respond."""
 
 
+class PasswordLoginFailed(paramiko.AuthenticationException):
+    """A login has failed although the password was sent."""
+
+
 @dataclass(frozen=True)
 class Offer:
     """A key that may be tried."""
@@ -142,7 +146,9 @@ class Credentials:
                         "a forwarded agent ends with its SSH connection. Use a key file "
                         "(IdentityFile), or an agent that runs on this machine"
                     )
-            raise paramiko.AuthenticationException("; ".join(reasons))
+            has_sent_password = THE_PASSWORD in (*attempts.refused, *attempts.accepted)
+            failure = PasswordLoginFailed if has_sent_password else paramiko.AuthenticationException
+            raise failure("; ".join(reasons))
         return attempts.certificate
 
     def _offers(self, target: Target, agent_keys: Sequence[Any]) -> list[Offer]:

@@ -685,6 +685,31 @@ def test_refusal_is_remembered_during_a_penalty_of_sshd(cause, after_s, is_kept)
     assert (host.login_refusal is not None) == is_kept
 
 
+@pytest.mark.parametrize(
+    ("has_commands", "has_sent_password", "logins"),
+    [(True, False, 2), (True, True, 1), (False, False, 1)],
+)
+def test_refused_login_gets_a_second_try_only_after_match_exec_and_without_a_password(
+    monkeypatch, has_commands, has_sent_password, logins
+) -> None:
+    monkeypatch.setattr(client, "run_match_commands", lambda _target: has_commands)
+    host = SshHost(None, None, Clock())
+    host._log_in = lambda _compresses: "session"
+    host.connect()
+    attempts = []
+
+    def refuse(_compresses):
+        attempts.append(1)
+        raise LoginRefused("no", is_by_jump_host=False, has_sent_password=has_sent_password)
+
+    host._log_in = refuse
+    for _ in range(2):
+        with pytest.raises(LoginRefused):
+            host.connect()
+
+    assert len(attempts) == logins + 1
+
+
 def test_jump_host_never_gets_an_expired_certificate_during_a_reboot(monkeypatch) -> None:
     """Each certificate lasts 25 s, and the host behind the jump host is silent."""
     clock = FakeClock()
