@@ -25,7 +25,7 @@ def read_running_settings(roll: Roll, node: Broker) -> RunningSettings | Unreada
     return request_settings(roll.registry, roll.clock, node)
 
 
-def settings_of_all_brokers(roll: Roll) -> list[RunningSettings | Unreadable]:
+def settings_of_all_brokers(roll: Roll) -> dict[int, RunningSettings | Unreadable]:
     """Return each broker's settings from before its restart. Those of brokers outside the plan are
     requested here, once."""
     brokers = [node for node in roll.brokers.values() if node.is_broker]
@@ -35,7 +35,7 @@ def settings_of_all_brokers(roll: Roll) -> list[RunningSettings | Unreadable]:
         if broker.id not in roll.running_settings
     }
     roll.running_settings.update(roll.clock.in_parallel(requests))
-    return [roll.running_settings[broker.id] for broker in brokers]
+    return {broker.id: roll.running_settings[broker.id] for broker in brokers}
 
 
 def request_settings(

@@ -92,7 +92,23 @@ def _find_rejected_counts(
     return tuple(counts)
 
 
-def as_lines(running: RunningSettings, discard: Discard) -> RunningSettings:
+def has_dynamic_count(running: RunningSettings) -> bool:
+    return any(name in running.overridden_by or name in running.discarded for name in THREAD_COUNTS)
+
+
+def without_lost_overrides(running: RunningSettings, upcoming: NextSettings) -> RunningSettings:
+    """Return the settings without those overrides that may not make an edit ineffective."""
+    doubtful = {count.name for count in find_possible_discard(running, upcoming).counts}
+    for name, setting in find_certain_discard(running, upcoming).settings.items():
+        if not is_same_value(name, setting.value or "", upcoming.values.get(name, ""), upcoming):
+            doubtful.add(name)
+    overrides = {name: item for name, item in running.overridden_by.items() if name not in doubtful}
+    return replace(running, overridden_by=overrides)
+
+
+def as_edit(
+    running: RunningSettings, upcoming: NextSettings, discard: Discard
+) -> tuple[RunningSettings, NextSettings]:
     """Return the settings as if the discarded ones had been lines of the old file. The rules for an
     edited file then show what their loss does."""
     values = {name: setting.value for name, setting in discard.settings.items()}
@@ -101,7 +117,17 @@ def as_lines(running: RunningSettings, discard: Discard) -> RunningSettings:
         for name, setting in running.overridden_by.items()
         if setting.name not in discard.settings
     }
-    return replace(running, static={**running.static, **values}, overridden_by=remaining)
+    # A config provider is assumed to keep its own value, and not to have the dynamic one.
+    old, _ = in_effect(running, upcoming)
+    provided = {name: old(name) for name in upcoming.hidden.intersection(values)}
+    return (
+        replace(running, static={**running.static, **values}, overridden_by=remaining),
+        replace(
+            upcoming,
+            values={**upcoming.values, **provided},
+            hidden=upcoming.hidden.difference(provided),
+        ),
+    )
 
 
 def find_discarded_lines(
@@ -109,7 +135,8 @@ def find_discarded_lines(
 ) -> Iterator[LostLine]:
     """Yield the discarded settings without which records may be deleted. No edit of the file makes
     that intended, because the dynamic setting was meant to override the file."""
-    old, new = in_effect(as_lines(running, discard), upcoming)
+    before, upcoming = as_edit(running, upcoming, discard)
+    old, new = in_effect(before, upcoming)
     for hazard in HAZARDS:
         name = hazard.setting
         if hazard.topic_setting and name in discard.settings and hazard.occurs(name, old, new):
@@ -128,8 +155,8 @@ def find_fallbacks(
     running: RunningSettings, upcoming: NextSettings, discard: Discard
 ) -> dict[str, str]:
     """Return the line of each discarded setting that gets another value, with its harm or ""."""
-    before = as_lines(running, discard)
-    _, new = in_effect(running, upcoming)
+    before, upcoming = as_edit(running, upcoming, discard)
+    _, new = in_effect(before, upcoming)
     fallbacks = {}
     for name, setting in sorted(discard.settings.items()):
         if setting.value is None:

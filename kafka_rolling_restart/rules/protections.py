@@ -3,12 +3,13 @@
 A line is lost if the file no longer has it. A line with any value is an edit, and so is intended.
 """
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from kafka_rolling_restart.model.changes import LostLine, RunningSettings
 from kafka_rolling_restart.model.next_settings import NextSettings
-from kafka_rolling_restart.rules.discards import Discard, as_lines
+from kafka_rolling_restart.rules.discards import Discard, as_edit
 from kafka_rolling_restart.rules.hazards import HAZARDS, Hazard
 from kafka_rolling_restart.rules.listeners import find_protocols, with_dynamic_listeners
 from kafka_rolling_restart.rules.settings import (
@@ -32,7 +33,7 @@ CONTROLLER_AUTHORIZER = LostLine(
 def find_lost_protections(
     running: RunningSettings, upcoming: NextSettings, discard: Discard
 ) -> Iterator[LostLine]:
-    before = as_lines(running, discard)
+    before, upcoming = as_edit(running, upcoming, discard)
     old, new = (with_dynamic_listeners(lookup, before) for lookup in in_effect(before, upcoming))
     names = [name for name in (AUTHORIZER, MIN_ISR) if _hazard_of(name).occurs(name, old, new)]
     for name in (*names, *_find_client_auth_lines(old, new, before, upcoming)):
@@ -86,7 +87,20 @@ def lacks(other: RunningSettings, lost: LostLine) -> bool:
     return _hazard_of(lost.name).occurs(lost.name, lambda name: in_line.get(name, ""), in_other)
 
 
-def with_lines_of(running: RunningSettings, file: NextSettings) -> RunningSettings:
-    """Return the settings as if the broker had also read the lines of that file, so that a line
-    which was added for its restart can be lost too."""
-    return replace(running, static={**running.static, **file.values})
+def find_common_lines(brokers: Sequence[RunningSettings]) -> dict[str, str]:
+    """Return the protecting lines with which most of these brokers run."""
+    counts = Counter(
+        (name, value.strip())
+        for running in brokers
+        for name, value in running.static.items()
+        if value and LISTENER_PREFIX.sub("", name) in (AUTHORIZER, CLIENT_AUTH, MIN_ISR)
+    )
+    return dict(line for line, count in counts.items() if count > len(brokers) / 2)
+
+
+def with_expected_lines(
+    running: RunningSettings, common: Mapping[str, str], file: NextSettings | None = None
+) -> RunningSettings:
+    """Return the settings as if the broker had also read the ``common`` lines that it lacks, and
+    those of its next ``file``. An earlier restart may have lost them."""
+    return replace(running, static={**common, **running.static, **(file.values if file else {})})

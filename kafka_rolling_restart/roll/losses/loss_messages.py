@@ -81,15 +81,15 @@ def why_discarded(discard: Discard) -> str:
 
 def write_lines(lines: Sequence[str]) -> str:
     """Return the remedy for discarded settings."""
-    return (
-        f"Write {' and '.join(lines)} into the properties file of every broker that has this fault"
-    )
+    text = f"Write {' and '.join(lines)} into the properties file"
+    return f"{text} of every broker to which that dynamic setting applies"
 
 
-def delete_dynamic(lines: Sequence[LostLine]) -> str:
-    """Return the way to give up discarded settings on purpose."""
+def change_dynamic(lines: Sequence[LostLine]) -> str:
+    """Return the way to give up discarded settings on purpose. With eligible leader replicas, Kafka
+    does not allow deleting the cluster-wide min ISR."""
     settings = " and ".join(lost.name for lost in lines)
-    return f"delete the dynamic {settings} with kafka-configs.sh"
+    return f"set the dynamic {settings} to the new value with kafka-configs.sh"
 
 
 def describe_refusal(loss: DataLoss) -> str:
@@ -118,7 +118,7 @@ def way_past(loss: DataLoss) -> str:
     if loss.kind is LossKind.EMPTY_BROKER:
         return "To accept the loss instead, start the broker as it is"
     if loss.kind is LossKind.DISCARDED_SETTINGS:
-        return f"If you intend the change, {delete_dynamic(loss.lines)}"
+        return f"If you intend the change, {change_dynamic(loss.lines)}"
     return _way_past_lost_lines([lost for lost in loss.lines if not lost.is_dynamic])
 
 

@@ -33,7 +33,7 @@ from kafka_rolling_restart.roll.running_settings import (
 from kafka_rolling_restart.rules.changes import as_read_at_start
 from kafka_rolling_restart.rules.discards import (
     Discard,
-    as_lines,
+    as_edit,
     find_actual_discard,
     find_certain_discard,
     find_discarded_lines,
@@ -64,7 +64,7 @@ def _find_loss(
     lines = []
     all_topics = []
     discarded = find_discarded_lines(running, upcoming, discard)
-    remaining = as_lines(running, discard)
+    edit = as_edit(running, upcoming, discard)
     for lost in (*find_lost_lines(running, upcoming, planned), *discarded):
         if (lost.line, lost.intended) in roll.harmless_lines:
             continue
@@ -75,7 +75,7 @@ def _find_loss(
                 topics = describe_topics_at_risk([lost])
                 harm += f" in {topics} (cannot list them: {own_settings.reason})"
                 all_topics.append(topics)
-            elif at_risk := topics_at_risk(lost, own_settings, remaining, upcoming):
+            elif at_risk := topics_at_risk(lost, own_settings, *edit):
                 harm += f" in {loss_messages.name_topics(at_risk)}"
                 all_topics.append(loss_messages.name_topics(at_risk, most=len(at_risk)))
             else:

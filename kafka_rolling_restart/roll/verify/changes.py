@@ -17,7 +17,11 @@ from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA
 from kafka_rolling_restart.roll.losses.lost_lines import describe_refusal
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_topic_settings
-from kafka_rolling_restart.roll.verify.discards import CHANGES, find_discard_warning
+from kafka_rolling_restart.roll.verify.discards import (
+    CHANGES,
+    find_discard_warning,
+    warn_about_other_brokers,
+)
 from kafka_rolling_restart.rules.certificates import find_certificate_changes
 from kafka_rolling_restart.rules.changes import as_read_at_start, compare, with_outcome
 from kafka_rolling_restart.rules.controller_settings import (
@@ -25,7 +29,7 @@ from kafka_rolling_restart.rules.controller_settings import (
     describe_lower_min_isr,
     describe_migration,
 )
-from kafka_rolling_restart.rules.discards import find_certain_discard
+from kafka_rolling_restart.rules.discards import without_lost_overrides
 
 VERSION = re.compile(r"[\d.]*\d")
 
@@ -56,8 +60,7 @@ def with_changes(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readin
             judged[node.id] = replace(host, warnings=(*host.warnings, warning))
         if isinstance(running, RunningSettings) and host.settings is not None:
             is_compared = True
-            is_discarded = bool(find_certain_discard(running, host.settings).counts)
-            compared = replace(running, overridden_by={}) if is_discarded else running
+            compared = without_lost_overrides(running, host.settings)
             edits = compare(compared, host.settings, is_upgrade=bool(upgrade))
             changes += [_with_command(roll, node, change) for change in edits]
             if refusal := describe_refusal(roll, running, host.settings, read_topics):
@@ -101,6 +104,7 @@ def report_changes(roll: Roll) -> None:
     for group in group_changes(roll.progress.records):
         for change in group.changes:
             _report_change(roll, group, change)
+    warn_about_other_brokers(roll)
     brokers = [_settings_of(roll, node) for node in roll.plan if node.is_broker]
     if migration := describe_migration(brokers):
         roll.report.warn(migration, code=CHANGES, is_urgent=True)

@@ -9,6 +9,7 @@ from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll.losses.loss_messages import why_discarded, write_lines
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.running_settings import settings_of_all_brokers
 from kafka_rolling_restart.rules.changes import as_read_at_start
 from kafka_rolling_restart.rules.discards import (
     Discard,
@@ -16,6 +17,7 @@ from kafka_rolling_restart.rules.discards import (
     find_certain_discard,
     find_fallbacks,
     find_possible_discard,
+    has_dynamic_count,
 )
 
 CHANGES = "setting-changes"
@@ -41,6 +43,20 @@ def find_discard_warning(running: RunningSettings, upcoming: NextSettings | None
         + write_lines(possible.lines_to_write)
     )
     return Problem(text, code=CHANGES, is_urgent=any(fallbacks.values()))
+
+
+def warn_about_other_brokers(roll: Roll) -> None:
+    """The roll moves leadership to brokers outside the plan too. They are only asked if the cluster
+    has a dynamic thread count."""
+    known = [item for item in roll.running_settings.values() if isinstance(item, RunningSettings)]
+    if not any(map(has_dynamic_count, known)):
+        return
+    planned = {node.id for node in roll.plan}
+    for node_id, running in settings_of_all_brokers(roll).items():
+        if node_id not in planned and isinstance(running, RunningSettings) and running.discarded:
+            discard = find_actual_discard(running)
+            text = f"{_describe_actual(running, discard)[0]}. {_restart_again(discard)}"
+            roll.report.warn(text, str(roll.brokers[node_id]), code=CHANGES, is_urgent=True)
 
 
 def warn_before_stop(roll: Roll, node: Broker) -> None:

@@ -5,7 +5,8 @@
 3. If a node starts without a line that it had until its stop, the run stops after that batch.
 
 The first two make an exception for the undoing of a change: another broker already runs without the
-line. The third does not, because a resumed roll would then spread the fault.
+line. The third does not, because a resumed roll would then spread the fault. For the same reason, a
+run with post-stop tasks also expects each broker to start with the lines that most brokers have.
 """
 
 from collections.abc import Mapping, Sequence
@@ -19,7 +20,7 @@ from kafka_rolling_restart.model.changes import LostLine, RunningSettings
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll.losses.loss_messages import (
-    delete_dynamic,
+    change_dynamic,
     describe_discard,
     name_lines,
     write_lines,
@@ -29,11 +30,13 @@ from kafka_rolling_restart.roll.running_settings import settings_of_all_brokers
 from kafka_rolling_restart.roll.verify.quorum_settings import BROKEN, was_checked_after_tasks
 from kafka_rolling_restart.rules.changes import as_read_at_start
 from kafka_rolling_restart.rules.discards import Discard, find_actual_discard, find_certain_discard
+from kafka_rolling_restart.rules.hazards import describe_harm
 from kafka_rolling_restart.rules.protections import (
     CONTROLLER_AUTHORIZER,
+    find_common_lines,
     find_lost_protections,
     lacks,
-    with_lines_of,
+    with_expected_lines,
 )
 from kafka_rolling_restart.rules.settings import AUTHORIZER
 
@@ -51,23 +54,67 @@ CONTROLLER_LACKS_AUTHORIZER = (
 
 
 def with_lost_protections(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readiness]:
-    """Return what the preflight found on each host, with a problem for such lines. A broker needs
-    no further warning, because the plan highlights its changes."""
+    """Return what the preflight found on each host, with a problem or a warning for such lines."""
     judged = {}
     for node_id, host in ready.items():
         node = roll.brokers[node_id]
         lines = _find_before_stop(roll, node, host.settings)
-        refusal = (
-            _describe_refusal(roll, node, host.settings, lines) if roll.settings.no_confirm else ""
-        )
-        if refusal:
-            host = replace(host, problems=(*host.problems, Problem(refusal, code=BROKEN)))
-        elif CONTROLLER_AUTHORIZER in lines:
-            warning = Problem(CONTROLLER_LACKS_AUTHORIZER, code=BROKEN, is_urgent=True)
-            host = replace(host, warnings=(*host.warnings, warning))
         roll.accepted_lines[node_id] = {lost.name for lost in lines}
+        refusal = _describe_refusal(roll, node, host.settings, lines)
+        if refusal and roll.settings.no_confirm:
+            host = replace(host, problems=(*host.problems, Problem(refusal, code=BROKEN)))
+        elif host.settings:
+            host = _with_warnings(host, _describe_unhighlighted(roll, node, host.settings, lines))
         judged[node_id] = host
+    if roll.tasks.post_stop:
+        accepted = {name for names in roll.accepted_lines.values() for name in names}
+        common = find_common_lines(_readable_brokers(roll))
+        roll.common_lines = {name: common[name] for name in common.keys() - accepted}
+        judged = {
+            node_id: _with_missing_lines(roll, node_id, judged[node_id]) for node_id in judged
+        }
     return judged
+
+
+def _describe_unhighlighted(
+    roll: Roll, node: Broker, upcoming: NextSettings, lines: Sequence[LostLine]
+) -> list[str]:
+    """Describe the lines whose harm the plan's other warnings do not show."""
+    running = roll.running_settings[node.id]
+    if not isinstance(running, RunningSettings):
+        return [CONTROLLER_LACKS_AUTHORIZER] if lines else []
+    return [
+        _describe_finding(lost, Discard())
+        for lost in lines
+        if not lost.is_dynamic and not describe_harm(lost.name, running, upcoming)
+    ]
+
+
+def _with_missing_lines(roll: Roll, node_id: int, host: Readiness) -> Readiness:
+    """Warn about a broker that already runs without a line that most brokers have."""
+    running = roll.running_settings[node_id]
+    if (
+        not isinstance(running, RunningSettings)
+        or roll.common_lines.keys() <= running.static.keys()
+    ):
+        return host
+    expected = with_expected_lines(running, roll.common_lines)
+    upcoming = host.settings or as_read_at_start(running, None)
+    lines = find_lost_protections(expected, upcoming, Discard())
+    missing = [lost for lost in lines if lost.name not in running.static]
+    if not roll.settings.no_confirm:
+        roll.accepted_lines[node_id].update(lost.name for lost in missing)
+    texts = [
+        f"unlike most brokers, it runs without `{lost.line}`. Unless that line is restored before "
+        f"its start, {lost.harm}. {_intend([lost])}"
+        for lost in missing
+    ]
+    return _with_warnings(host, texts)
+
+
+def _with_warnings(host: Readiness, texts: Sequence[str]) -> Readiness:
+    warnings = [Problem(text, code=BROKEN, is_urgent=True) for text in texts]
+    return replace(host, warnings=(*host.warnings, *warnings))
 
 
 def require_protections_at_stop(roll: Roll, node: Broker) -> None:
@@ -103,7 +150,8 @@ def _find_on_controller(roll: Roll, file: NextSettings) -> list[LostLine]:
 
 
 def _readable_brokers(roll: Roll) -> list[RunningSettings]:
-    return [item for item in settings_of_all_brokers(roll) if isinstance(item, RunningSettings)]
+    settings = settings_of_all_brokers(roll).values()
+    return [item for item in settings if isinstance(item, RunningSettings)]
 
 
 def _describe_refusal(
@@ -117,14 +165,16 @@ def _describe_refusal(
     if not isinstance(running, RunningSettings):  # a dedicated controller
         if not upcoming.is_edited or not all(other.static.get(AUTHORIZER) for other in brokers):
             return ""
-        return f"{CONTROLLER_LACKS_AUTHORIZER}. {_way_past(lines)}"
+        return f"{CONTROLLER_LACKS_AUTHORIZER}. {_way_past(roll, lines)}"
     others = [other for other in brokers if other is not running]
     lines = [lost for lost in lines if not any(lacks(other, lost) for other in others)]
     if not lines:
         return ""
     discard = find_certain_discard(running, upcoming)
     findings = [_describe_finding(lost, discard) for lost in lines]
-    return ". ".join([*findings, _restore(node, lines, discard, upcoming.path), _way_past(lines)])
+    return ". ".join(
+        [*findings, _restore(node, lines, discard, upcoming.path), _way_past(roll, lines)]
+    )
 
 
 def _describe_finding(lost: LostLine, discard: Discard) -> str:
@@ -144,8 +194,9 @@ def _restore(node: Broker, lines: Sequence[LostLine], discard: Discard, path: st
     return ". ".join(sentences)
 
 
-def _way_past(lines: Sequence[LostLine]) -> str:
-    return f"{_intend(lines)}, or run without --no-confirm and confirm the plan"
+def _way_past(roll: Roll, lines: Sequence[LostLine]) -> str:
+    how = "without --no-confirm" if roll.settings.no_confirm else "again"
+    return f"{_intend(lines)}, or run {how} and confirm the plan"
 
 
 def _intend(lines: Sequence[LostLine]) -> str:
@@ -153,7 +204,7 @@ def _intend(lines: Sequence[LostLine]) -> str:
     if gone := [f"`{lost.intended}`" for lost in lines if not lost.is_dynamic]:
         ways.append(f"write {' and '.join(gone)} into the file")
     if discarded := [lost for lost in lines if lost.is_dynamic]:
-        ways.append(delete_dynamic(discarded))
+        ways.append(change_dynamic(discarded))
     return f"If you intend the change, {' and '.join(ways)}"
 
 
@@ -166,9 +217,8 @@ def check_started_broker(
     """Open an incident if a broker has lost such a line during its restart."""
     planned = roll.planned_settings.get(node.id)
     discard = find_actual_discard(now, before)
-    expected = replace(
-        with_lines_of(before, planned or NextSettings()), overridden_by=now.overridden_by
-    )
+    expected = with_expected_lines(before, roll.common_lines, planned)
+    expected = replace(expected, overridden_by=now.overridden_by)
     lines = find_lost_protections(expected, as_read_at_start(now, planned), discard)
     _open_incident(roll, node, list(lines), discard, planned.path if planned else "")
 
@@ -222,5 +272,5 @@ def require_protections(roll: Roll) -> None:
     incidents = [item for item in roll.progress.incidents if item.kind is Kind.UNPROTECTED]
     if incidents:
         lines = next(iter(roll.unprotected.values()))
-        text = with_summaries(incidents, f"Nobody has confirmed that. {_intend(lines)}")
+        text = with_summaries(incidents, _intend(lines))
         raise EndedEarly(text, code=BROKEN, incidents=incidents)

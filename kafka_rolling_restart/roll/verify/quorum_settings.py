@@ -141,7 +141,7 @@ def _may_have_acls(roll: Roll) -> bool:
     """Return whether a broker had an authorizer before this roll, or may have had one."""
     return any(
         isinstance(running, Unreadable) or running.static.get(AUTHORIZER)
-        for running in settings_of_all_brokers(roll)
+        for running in settings_of_all_brokers(roll).values()
     )
 
 

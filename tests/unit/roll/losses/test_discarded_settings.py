@@ -55,6 +55,30 @@ def test_edited_thread_count_is_refused_and_not_called_ineffective():
     assert "no effect" not in world.output
 
 
+def test_edited_thread_count_is_not_called_ineffective_if_the_settings_may_survive():
+    world = cluster(lines=RAISED, version="4.1.1")
+    world.has_snapshot = True
+    world.edit({FETCHERS: "16"})
+
+    assert world.run_cli().exit_code == 0
+    assert "no effect" not in world.output
+
+
+def test_retention_in_the_file_is_another_way_past_the_refusal():
+    world = cluster()
+    world.edit(RETENTION)
+
+    assert world.run_cli().exit_code == 0
+    assert "not applied" not in world.output
+
+
+def test_config_provider_in_the_file_does_not_hide_the_loss():
+    world = cluster(lines={"log.retention.ms": "604800000"})
+    world.file_of = lambda server: world.files[server.id] | dict.fromkeys(RETENTION)
+
+    assert REMEDY in world.refusal()
+
+
 def test_thread_count_that_is_raised_during_the_roll_prevents_the_next_stop():
     world = cluster(RETENTION)
     world.after_plan = lambda: world.dynamic.update(RAISED)
@@ -190,6 +214,14 @@ def test_broker_that_already_runs_without_its_settings_gets_an_urgent_warning():
     warning = world.console.errors[0]
     assert "has DISCARDED" in warning
     assert REMEDY in warning
+
+
+def test_such_a_broker_gets_that_warning_outside_the_plan_too():
+    world = already_discarded()
+    world.edit(RAISED)
+
+    assert world.run_cli("--broker-ids=2").exit_code == 0
+    assert "broker 1 (n1): it has DISCARDED" in world.output
 
 
 def test_roll_with_the_remedy_applies_the_settings_again():

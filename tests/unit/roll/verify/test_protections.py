@@ -110,16 +110,40 @@ def test_line_that_is_lost_during_the_restart_stops_the_roll(name, is_confirmed)
     assert "--broker-ids 1,2,3" in world.ending.commands[-1]
 
 
-@pytest.mark.parametrize(("is_restored", "last_id"), [(True, 1), (False, 2)])
-def test_resumed_roll_stops_again_while_the_command_drops_the_line(is_restored, last_id):
+@pytest.mark.parametrize(("is_restored", "is_corrected"), [(1, 0), (0, 0), (0, 1)])
+def test_resumed_roll_stops_at_the_same_broker_until_both_are_fixed(is_restored, is_corrected):
     world = SettingsWorld(LINES, post_stop=UPGRADE)
     world.edit_while_stopped({AUTHORIZER: None})
     world.run_cli()
     if is_restored:
         world.edit(LINES, [1])
+    if is_corrected:
+        world.edit_while_stopped({})
 
     assert world.run_cli().exit_code == ExitStatus.ENDED_EARLY
-    assert_paged_for(world, last_id)
+    assert_paged_for(world, 1)
+    assert ("unlike most brokers" in world.output) == (not is_restored)
+    world.edit_while_stopped(LINES)
+    assert world.run_cli().exit_code == 0
+
+
+def test_change_that_most_brokers_have_is_undone_by_a_run_with_a_command():
+    world = SettingsWorld(post_stop=UPGRADE)
+    world.edit({MIN_ISR: "2"}, [1, 2])
+    world.restart_by_hand(1, 2)
+    world.edit({MIN_ISR: None})
+
+    assert world.run_cli().exit_code == 0
+
+
+def test_plan_shows_the_harm_of_a_line_that_the_general_one_does_not_replace():
+    own = "listener.name.sasl_ssl.ssl.client.auth"
+    world = SettingsWorld(LINES | {"listeners": "SASL_SSL://:9093", own: "required"})
+    world.edit({own: None})
+    world.is_confirmed = world.is_quiet = True
+
+    assert world.run_cli().exit_code == 0
+    assert "NO LONGER NEED A CERTIFICATE" in world.output
 
 
 def test_discarded_min_isr_is_refused_where_that_is_certain():
