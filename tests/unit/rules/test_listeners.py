@@ -6,6 +6,7 @@ from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 from kafka_rolling_restart.rules.changes import as_read_at_start, compare
 from kafka_rolling_restart.rules.hazards import find_lost_lines, find_other_harms
+from kafka_rolling_restart.rules.listeners import find_harmful_old_lines, find_old_address_lines
 
 BOUND = "listeners"
 ADVERTISED = "advertised.listeners"
@@ -170,3 +171,14 @@ def test_upgrade_within_kafka_2_keeps_the_old_address_lines():
     upcoming = NextSettings(file, definitions=dict.fromkeys(file, Definition("STRING")))
 
     assert compare(RunningSettings(file), upcoming, is_upgrade=True) == []
+
+
+def test_broker_with_advertised_listeners_takes_no_address_from_the_old_lines():
+    assert find_old_address_lines(RunningSettings({ADVERTISED_HOST: "k"} | PLAIN)) == []
+
+
+def test_old_port_is_harmless_if_listeners_is_dynamic_and_a_password_has_no_value():
+    dynamic = {BOUND: DynamicSetting(BOUND, "PLAINTEXT://:9093", False)}
+    running = RunningSettings({"port": "9093", "ssl.key.password": None}, overridden_by=dynamic)
+
+    assert find_harmful_old_lines(running, NextSettings()) == set()

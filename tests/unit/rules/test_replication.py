@@ -8,6 +8,7 @@ from kafka_rolling_restart.rules.replication import (
     describe_without_metadata,
     find_isolated_brokers,
     find_outside_isr,
+    find_still_alone,
 )
 
 RUNNING = {1, 2, 3}
@@ -106,3 +107,22 @@ def test_state_that_could_not_be_read_blames_no_broker_for_missing_metadata():
     state = ClusterState(0, 0, without_metadata=frozenset([2]), unknown="timed out")
 
     assert describe_without_metadata(state) is None
+
+
+def state_with(*under_replicated):
+    return ClusterState(0, 0, sources=(1,), under_replicated=under_replicated)
+
+
+@pytest.mark.parametrize(
+    ("state", "is_alone"),
+    [
+        (None, True),
+        (ClusterState(0, 0, unknown="timed out"), True),
+        (state_with(ALONE), True),
+        (state_with(partition((1, 2, 3), isr=(1, 2))), False),
+        (state_with(), False),
+    ],
+    ids=["no state", "no partitions shown", "still alone", "one follower is back", "all are back"],
+)
+def test_partition_is_alone_until_it_is_seen_with_another_in_sync_replica(state, is_alone):
+    assert find_still_alone(state, [ALONE]) == ([ALONE] if is_alone else [])
