@@ -31,9 +31,8 @@ class TaskFailedException(Exception):
     """Raised by tasks for the older tool; any other exception has the same effect."""
 
 
-class Words(list[str], Namespace):
-    """The words of a task that does not parse them. Earlier versions had the `Namespace` of an
-    `ArgumentParser` there."""
+class Words(list[str]):
+    """The words of a task that does not parse them. Unlike a plain list, it can have attributes."""
 
 
 class Task(ABC):
