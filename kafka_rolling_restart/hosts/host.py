@@ -130,11 +130,12 @@ class Host:
         self._start_check = StartCheck(self._node, is_enabled=checks_configuration)
         self._preflight = HostPreflight(self._node, self._prober, self._start_check, paths)
 
-    def preflight(self, jvm: Jvm | None) -> Readiness:
+    def preflight(self, jvm: Jvm | None, running_dirs: Sequence[str] = ()) -> Readiness:
         """Log in, and find out whether both commands may be run, and which process they are for.
-        ``jvm`` is that process by its metrics, if any show it. Never raises."""
+        ``jvm`` is that process by its metrics, if any show it, and ``running_dirs`` are its log
+        directories, if it has reported them. Never raises."""
         try:
-            self._node.profile, readiness = self._preflight.run(jvm)
+            self._node.profile, readiness = self._preflight.run(jvm, running_dirs)
             self._prober.lookalikes = readiness.process.lookalikes if readiness.process else ()
             return readiness
         except SshError as error:
@@ -172,6 +173,10 @@ class Host:
     def data_dirs(self) -> Sequence[str]:
         """The log directories that the preflight has found in the node's properties file."""
         return self._node.profile.data_dirs
+
+    @property
+    def mounted_by_start(self) -> frozenset[str]:
+        return self._node.profile.mounted_by_start
 
     def read_data_dirs(self, pid: int | None) -> Sequence[str]:
         return self._prober.read_data_dirs(pid)

@@ -7,7 +7,9 @@ segments on the disk. After its next start, those logs have a gap. `mounts.sh` r
 """
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from itertools import pairwise
 
 from kafka_rolling_restart.errors import SshError
@@ -15,7 +17,7 @@ from kafka_rolling_restart.hosts.facts import QUERY_TIMEOUT_S, parse
 from kafka_rolling_restart.hosts.node import HostedNode
 from kafka_rolling_restart.hosts.unit import SERVICE
 from kafka_rolling_restart.model.broker import Jvm
-from kafka_rolling_restart.model.mounts import LateDisks, LogMount, LogMounts
+from kafka_rolling_restart.model.mounts import Device, LateDisks, LogMount, LogMounts, points_of
 from kafka_rolling_restart.model.verdict import Problem
 
 LATE_MOUNT = "disk-may-mount-late"
@@ -55,6 +57,7 @@ def _query(
 def parse_mounts(output: str, directories: Sequence[str]) -> LogMounts:
     """Parse the response to `log_mounts`. Raises `KeyError` or `ValueError` if it is incomplete."""
     pairs = parse(output)
+    listed = [_unescaped(value).rstrip("/") for key, value in pairs if key == "listed"]
     mounts = []
     for directory, section in zip(directories, _sections(pairs, "path"), strict=True):
         path = dict(section)["path"]
@@ -62,12 +65,38 @@ def parse_mounts(output: str, directories: Sequence[str]) -> LogMounts:
         if not above:  # in a chroot, the table has no root
             continue
         # the innermost mount, and of several at one point, the last
-        device, kind, point = max(reversed(above), key=lambda fields: len(fields[-1]))
-        point = re.sub(r"\\([0-7]{3})", lambda escape: chr(int(escape[1], 8)), point)
-        is_covered = ("covered", path) in pairs
-        mounts.append(LogMount(directory, path, point, _device(device, 10), kind, is_covered))
+        *outer, (device, kind, escaped_point) = sorted(above, key=lambda fields: len(fields[-1]))
+        point = _unescaped(escaped_point)
+        further_in = [
+            other
+            for other in listed
+            if len(other) > len(point) and f"{path}/".startswith(f"{other}/")
+        ]
+        mounts.append(
+            LogMount(
+                directory,
+                path,
+                point,
+                _device(device, 10),
+                kind,
+                is_covered=("covered", path) in pairs,
+                outer_devices=frozenset(_device(fields[0], 10) for fields in outer),
+                unmounted_point=max(further_in, key=len, default=""),
+            )
+        )
     locks = tuple(_device(value, 16) for key, value in pairs if key == "lock")
-    return LogMounts(tuple(mounts), locks, clock_s=int(dict(pairs)["clock"]))
+    values = dict(pairs)
+    return LogMounts(tuple(mounts), locks, int(values["clock"]), has_booted="booted" in values)
+
+
+def _unescaped(point: str) -> str:
+    """The kernel has octal escapes, and findmnt hexadecimal ones."""
+
+    def character(escape: re.Match[bytes]) -> bytes:
+        return bytes([int(escape[1], 8) if escape[1] else int(escape[2], 16)])
+
+    escapes = rb"\\(?:([0-3][0-7]{2})|x([0-9a-f]{2}))"
+    return re.sub(escapes, character, point.encode()).decode(errors="replace")
 
 
 def _sections(pairs: Sequence[tuple[str, str]], first_key: str) -> list[Sequence[tuple[str, str]]]:
@@ -75,68 +104,119 @@ def _sections(pairs: Sequence[tuple[str, str]], first_key: str) -> list[Sequence
     return [pairs[begin:end] for begin, end in pairwise([*begins, len(pairs)])]
 
 
-def _device(text: str, base: int) -> tuple[int, int]:
+def _device(text: str, base: int) -> Device:
     major, minor = text.split(":")
     return int(major, base), int(minor, base)
 
 
-def find_covering_disks(mounts: LogMounts, jvm: Jvm) -> LateDisks | None:
+def find_covered_by_locks(
+    mounts: LogMounts, old_process: LogMounts | None = None
+) -> list[LogMount]:
+    """Return the directories that a disk has covered, according to the locks, which every login can
+    see. ``mounts`` must have the directories that the process really uses.
+
+    A missing lock alone proves nothing, as after a hot swap. The process must also hold a surplus
+    lock further out. One that the ``old_process`` had too is no evidence, as it may be an agent's.
+    """
+    surplus = mounts.surplus_locks - (old_process.surplus_locks if old_process else Counter())
+    return [
+        disk
+        for disk in mounts.disks
+        if disk.device not in mounts.locks and not disk.outer_devices.isdisjoint(surplus)
+    ]
+
+
+def find_covering_disks(mounts: LogMounts, jvm: Jvm, sees_open_files: bool) -> LateDisks | None:
     """Return the disks that were mounted over the running process. On an overlay, a file and its
     directory always report different devices, so a lock on the mount overrules that sign."""
-    covered = [disk for disk in mounts.disks if disk.is_covered and disk.device not in mounts.locks]
+    if sees_open_files:
+        covered = [
+            disk for disk in mounts.disks if disk.is_covered and disk.device not in mounts.locks
+        ]
+    else:
+        covered = find_covered_by_locks(mounts)
     if not covered:
         return None
     started_s = mounts.clock_s - jvm.uptime_ms // 1000
-    return LateDisks(tuple(dict.fromkeys(disk.point for disk in covered)), started_s)
+    return LateDisks(points_of(covered), started_s, points_of(mounts.disks), sees_open_files)
 
 
-def describe_unseen_covering(mounts: LogMounts, obstacle: str) -> str:
-    """Return why a disk may lie over the process unnoticed, or "". ``obstacle`` keeps the login
-    from seeing its open files, but everybody sees its locks."""
-    unlocked = [disk for disk in mounts.disks if disk.device not in mounts.locks]
-    if not (obstacle and mounts.locks and unlocked):
-        return ""
-    return (
-        f"the node holds no lock on the disk at {unlocked[0].point}. If that disk was mounted "
-        f"after its start, a restart LOSES DATA, but that cannot be verified: {obstacle}"
-    )
+@dataclass(frozen=True)
+class BootOrder:
+    """What a reboot does with a node's disks."""
+
+    warnings: tuple[Problem, ...] = ()
+    mounted_by_start: frozenset[str] = frozenset()
+    """The mount points that the node's start may mount, if the boot has not."""
 
 
-def find_boot_risks(
-    node: HostedNode, mounts: LogMounts, unit: str, needs_format: bool
-) -> Iterator[Problem]:
-    """Warn about disks that a reboot mounts late or not at all. ``unit`` runs the node, and may be
-    unknown. With ``needs_format``, the node cannot start on an empty directory unless its start
-    formats that. Raises `SshError`."""
+def read_boot_order(
+    node: HostedNode, mounts: LogMounts, unit: str, needs_format: bool, is_start_opaque: bool
+) -> BootOrder:
+    """``unit`` runs the node, and may be unknown. With ``needs_format``, the node cannot start on
+    an empty directory unless its start formats that. With ``is_start_opaque``, its start command
+    may do anything. Raises `SshError`."""
+    warnings = _warn_of_unmounted(mounts)
     types = {disk.point: disk.type for disk in mounts.disks}
     if not types:
-        return
+        return BootOrder(tuple(warnings))
     arguments = (node.profile.owner, node.profile.program, unit, *types)
     pairs = parse(node.owner_queries.send(QUERY_TIMEOUT_S, "boot_order", *arguments))
     if not pairs:
         raise SshError("the host did not report its boot order", code="process-check-failed")
-    starts_empty = not needs_format or "formats" in dict(pairs)
-    unit_after = dict(pairs).get("unit_after", "").split()
+    values = dict(pairs)
+    starts_empty = not needs_format or "formats" in values
+    mounted_by_start = set(types if is_start_opaque or "prelude" in values else ())
+    unlisted = []
+    late = []
     for mount in map(dict, _sections(pairs, "point")):
         point = mount["point"]
-        requirement = (
-            f"`RequiresMountsFor={point}` to the [Unit] section of "
-            f"{unit + SERVICE if unit else 'the unit that starts it at boot'}"
-        )
+        if unit + SERVICE in f"{mount.get('RequiredBy')} {mount.get('WantedBy')}".split():
+            mounted_by_start.add(point)
         if not (mount.get("FragmentPath") or "fstab" in mount):
             if types[point] != "zfs":  # ZFS mounts its datasets by itself
-                text = (
-                    f"its data is on {point}, which has neither an entry in /etc/fstab nor a mount "
-                    "unit. If nothing mounts it after --reboot, the node is left stopped. Add it "
-                    f"to /etc/fstab, and add {requirement}"
-                )
-                yield Problem(text, code=LATE_MOUNT, is_urgent=True)
-        elif starts_empty and not _boot_waits_for(mount, unit, unit_after):
-            text = (
-                f"the boot does not wait for {point}, so after --reboot, the node may start on the "
-                f"empty directory below it. The run would then leave it stopped. Add {requirement}"
-            )
-            yield Problem(text, code=LATE_MOUNT)
+                unlisted.append(point)
+        elif starts_empty and not _boot_waits_for(
+            mount, unit, values.get("unit_after", "").split()
+        ):
+            late.append(point)
+    warnings += _warn_of_late(unlisted, late, list(types), unit)
+    return BootOrder(tuple(warnings), frozenset(mounted_by_start))
+
+
+def _warn_of_unmounted(mounts: LogMounts) -> list[Problem]:
+    points = dict.fromkeys(filter(None, (mount.unmounted_point for mount in mounts.mounts)))
+    if not points:
+        return []
+    text = (
+        f"/etc/fstab has a disk at {', '.join(points)}, but it is not mounted, so the node uses "
+        "the directory below it. If --reboot mounts it late, the node may LOSE DATA. Mount it "
+        "while the node is stopped, or remove that entry"
+    )
+    return [Problem(text, code=LATE_MOUNT, is_urgent=True)]
+
+
+def _warn_of_late(
+    unlisted: Sequence[str], late: Sequence[str], all_points: Sequence[str], unit: str
+) -> list[Problem]:
+    """Neither warning is urgent, because a sound host can get it on every run."""
+    name = unit + SERVICE if unit else "the unit that starts it at boot"
+    requirement = f"`RequiresMountsFor={' '.join(all_points)}` to the [Unit] section of {name}"
+    texts = []
+    if unlisted:
+        texts.append(
+            f"its data is on {', '.join(unlisted)}, for which there is neither an entry in "
+            "/etc/fstab nor a mount unit. If nothing mounts it after --reboot, the node is left "
+            f"stopped. If a script mounts it at boot, order {name} after that script. Otherwise, "
+            f"add it to /etc/fstab, and add {requirement}"
+        )
+    if late:
+        texts.append(
+            f"the boot does not wait for {', '.join(late)}, so after --reboot, the node may start "
+            "on the empty directory below it. The run would then leave it stopped. "
+            f"Add {requirement}"
+        )
+    return [Problem(text, code=LATE_MOUNT) for text in texts]
 
 
 def _boot_waits_for(mount: Mapping[str, str], unit: str, unit_after: Sequence[str]) -> bool:

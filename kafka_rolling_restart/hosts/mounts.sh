@@ -22,6 +22,14 @@ list_covered() {
         done' "/proc/$1"
 }
 
+# has_booted: has the boot finished? Without systemd, a host that accepts a login is assumed to have booted.
+has_booted() {
+    case $(systemctl is-system-running) in
+        running | degraded) ;;
+        *) [ ! -d /run/systemd/system ] ;;
+    esac
+}
+
 # --- The queries
 
 # log_mounts OWNER PID DIRECTORY...: where each directory is, and the devices on which a process holds locks.
@@ -34,6 +42,8 @@ log_mounts() {
     say clock "$(date +%s)"
     sed -n "/->/d; s/^.* POSIX .* $pid \([0-9a-f]*:[0-9a-f]*\):[0-9]* .*/lock \1/p" /proc/locks
     list_covered "$pid" | head -n 100 | sed 's/^/covered /'
+    ! has_booted || say booted yes
+    findmnt --fstab -rn -o TARGET | sed 's/^/listed /'
     for directory; do
         path=$(as_owner 2 / readlink -m -- "$directory" | head -n 1)
         say path "${path:-$directory}"
@@ -47,10 +57,12 @@ boot_order() {
     # shellcheck disable=SC2034 # for `as_owner`
     owner=$1
     ! formats_at_start "$2" "$3" || say formats yes
+    read_unit "$3"
+    [ -z "$unit_prelude" ] || say prelude yes
     say unit_after "$([ -z "$3" ] || systemctl show -p After "$3.service" | cut -d = -f 2-)"
     shift 3
     for point; do
-        shown=$(systemctl show -p FragmentPath -p Before "$point") || continue
+        shown=$(systemctl show -p FragmentPath -p Before -p RequiredBy -p WantedBy "$point") || continue
         say point "$point"
         say "$shown" | sed 's/=/ /'
         ! options=$(findmnt --fstab -n -o OPTIONS "$point") || say fstab "$options"

@@ -28,9 +28,9 @@ from kafka_rolling_restart.hosts.facts import (
     was_file_read,
 )
 from kafka_rolling_restart.hosts.mounts import (
-    describe_unseen_covering,
-    find_boot_risks,
+    BootOrder,
     find_covering_disks,
+    read_boot_order,
     read_mounts,
 )
 from kafka_rolling_restart.hosts.node import WHILE_STOPPED, HostedNode
@@ -58,7 +58,8 @@ from kafka_rolling_restart.hosts.unit import (
 from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
-from kafka_rolling_restart.model.mounts import LateDisks
+from kafka_rolling_restart.model.mounts import LateDisks, LogMounts
+from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.severity import Fault, Moment, Severity
 from kafka_rolling_restart.model.verdict import Problem
 
@@ -123,9 +124,11 @@ class HostPreflight:
         self._start_check = start_check
         self._paths = paths
 
-    def run(self, metrics_jvm: Jvm | None) -> tuple[Profile, Readiness]:
+    def run(
+        self, metrics_jvm: Jvm | None, running_dirs: Sequence[str]
+    ) -> tuple[Profile, Readiness]:
         """Run all checks. ``metrics_jvm`` is the node's process according to its metrics, if they
-        show it. Raises `SshError`."""
+        show it. For ``running_dirs``, see `Host.preflight`. Raises `SshError`."""
         warnings: list[Problem] = []
         unchecked: list[Unchecked] = []
         units = self._read_units()
@@ -162,10 +165,12 @@ class HostPreflight:
         log_dir_warnings, skipped = self._check_log_dirs(visible_jvm, profile)
         warnings += log_dir_warnings
         unchecked += skipped
-        covering_disks, boot_risks, skipped = self._check_mounts(
-            visible_jvm, profile, units, process
+        running_dirs = running_dirs or self._find_unedited_dirs(profile, configuration.settings)
+        covering_disks, boot_order, skipped = self._check_mounts(
+            visible_jvm, profile, units, process, running_dirs
         )
-        warnings += boot_risks
+        profile = replace(profile, mounted_by_start=boot_order.mounted_by_start)
+        warnings += boot_order.warnings
         unchecked += skipped
 
         change = None
@@ -345,31 +350,59 @@ class HostPreflight:
                 skipped.append(self._unmeasured(types_output))
         return warnings, skipped
 
+    def _find_unedited_dirs(self, profile: Profile, file: NextSettings | None) -> Sequence[str]:
+        """Return the directories that the process locks, if its file shows them for certain."""
+        if file is None or file.is_edited or profile.unknown_dirs_reason:
+            return ()
+        if self._node.process_query.is_broker is False:  # a controller has only its metadata log
+            return [
+                file.values.get("metadata.log.dir", "").strip() or "".join(profile.data_dirs[:1])
+            ]
+        return profile.data_dirs
+
     def _check_mounts(
-        self, jvm: Jvm | None, profile: Profile, units: _Units, process: HostProcess
-    ) -> tuple[LateDisks | None, list[Problem], list[Unchecked]]:
-        """Return the disks that lie over the running process, the warnings for --reboot, and what
-        was skipped. Never raises."""
+        self,
+        jvm: Jvm | None,
+        profile: Profile,
+        units: _Units,
+        process: HostProcess,
+        running_dirs: Sequence[str],
+    ) -> tuple[LateDisks | None, BootOrder, list[Unchecked]]:
+        """Return the disks that lie over the running process, what --reboot does with its disks,
+        and what was skipped. Never raises."""
         if jvm is None or jvm.pid is None:
-            return None, [], []
+            return None, BootOrder(), []
         node = replace(self._node, profile=profile)
         covering_disks = None
-        warnings = []
-        skipped = []
+        boot_order = BootOrder()
         try:
-            mounts = read_mounts(node, profile.data_dirs, jvm.pid)
-            covering_disks = find_covering_disks(mounts, jvm)
-            if reason := describe_unseen_covering(mounts, self._owner_queries.obstacle):
-                skipped.append(Unchecked(LOG_DIRS, reason, is_failure=True))
+            mounts = read_mounts(node, [*profile.data_dirs, *running_dirs], jvm.pid)
+            covering_disks = self._find_covering_disks(mounts, jvm, process, running_dirs)
             if node.reboots:
                 service = process.lookalike_units.get(jvm.pid, "").removesuffix(SERVICE)
-                unit = units.start_name if units.start_unit else service
-                # the entry points of most images format an empty directory
-                needs_format = profile.is_kraft and not node.container.exists
-                warnings = list(find_boot_risks(node, mounts, unit, needs_format))
+                is_launch_known = units.start_unit is not None or node.container.exists
+                boot_order = read_boot_order(
+                    node,
+                    mounts.of(profile.data_dirs or running_dirs),
+                    unit=units.start_name if units.start_unit else service,
+                    # the entry points of most images format an empty directory
+                    needs_format=profile.is_kraft and not node.container.exists,
+                    is_start_opaque=not (node.is_start_plain and is_launch_known),
+                )
         except SshError:
-            skipped.append(Unchecked(LOG_DIRS, UNMEASURED_DIRS, is_failure=True))
-        return covering_disks, warnings, skipped
+            return covering_disks, boot_order, [Unchecked(LOG_DIRS, UNMEASURED_DIRS, True)]
+        return covering_disks, boot_order, []
+
+    def _find_covering_disks(
+        self, mounts: LogMounts, jvm: Jvm, process: HostProcess, running_dirs: Sequence[str]
+    ) -> LateDisks | None:
+        container = self._node.container
+        if container.exists or process.is_in_container:
+            if not container.has_known_volumes:  # the host may have other paths of the same names
+                return None
+        elif not self._owner_queries.obstacle:
+            return find_covering_disks(mounts, jvm, sees_open_files=True)
+        return find_covering_disks(mounts.of(running_dirs), jvm, sees_open_files=False)
 
     def _unmeasured(self, output: str) -> Unchecked:
         """Explain a response that lacks the file system of a log directory."""
@@ -440,7 +473,6 @@ class HostPreflight:
             yield from find_private_data(units.stopped_properties, profile.data_dirs)
         if self._node.process_query.unit:  # without a unit, a start may run as long as the node
             yield from self._find_earlier_commands("start")
-        yield from self._find_old_guard()
         if kills_at_logout and WHILE_STOPPED in self._node.while_stopped:
             text = (
                 "if the connection drops, systemd-logind kills --while-stopped halfway "
@@ -466,18 +498,6 @@ class HostPreflight:
             "host, and may stop the node during this run. Before you restart other nodes, wait "
             f"for that command to exit, or kill it. To see it: `{self._node.shell.typed()} "
             "pgrep -af kafka-rolling-restart-`"
-        )
-        yield Problem(text, code="earlier-command-runs")
-
-    def _find_old_guard(self) -> Iterator[Problem]:
-        """Warn about the guard of an earlier version. Its name does not show its node, so a new
-        guard must not replace it: it may be the only thing that will start another node."""
-        if not self._is_running("kafka-rolling-restart-guard-[0-9a-f]"):
-            return
-        text = (
-            "a guard from an earlier version is still running on the host, and may start the node "
-            "while this run has it stopped. Wait for it to exit (a minute after the node is up). "
-            f"To see it: `{self._node.shell.typed()} pgrep -af kafka-rolling-restart-`"
         )
         yield Problem(text, code="earlier-command-runs")
 

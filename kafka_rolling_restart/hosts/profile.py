@@ -25,6 +25,8 @@ class Profile:
     """The log directories in its properties file, including that of the metadata log."""
     is_kraft: bool = False
     """Whether that file shows that the node cannot start on an unformatted directory."""
+    mounted_by_start: frozenset[str] = frozenset()
+    """With --reboot: the mount points of its disks that its start may mount."""
     unknown_dirs_reason: str = ""
     """The reason why there may be further ones, such as a config provider or an unreadable file."""
     has_settings_query_failed: bool = False

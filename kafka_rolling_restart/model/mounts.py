@@ -1,8 +1,11 @@
 """The mounts that hold a node's log directories, as its host reports them."""
 
-from dataclasses import dataclass
+from collections import Counter
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, replace
 
 VOLATILE_TYPES = ("tmpfs", "ramfs")
+Device = tuple[int, int]
 
 
 @dataclass(frozen=True)
@@ -14,10 +17,14 @@ class LogMount:
     path: str
     """Where it is on the host, without any links."""
     point: str
-    device: tuple[int, int]
+    device: Device
     type: str
     is_covered: bool = False
     """Whether the process has the directory's `.lock` open on another device."""
+    outer_devices: frozenset[Device] = frozenset()
+    """Those of the other mounts on the way to the path, which this one hides."""
+    unmounted_point: str = ""
+    """Where /etc/fstab has a mount that would hide the directory, but is not mounted."""
 
     @property
     def is_disk(self) -> bool:
@@ -28,26 +35,43 @@ class LogMount:
 @dataclass(frozen=True)
 class LogMounts:
     mounts: tuple[LogMount, ...] = ()
-    locks: tuple[tuple[int, int], ...] = ()
+    locks: tuple[Device, ...] = ()
     """The device of each lock that the process holds. Kafka holds one in each log directory."""
     clock_s: int = 0
     """The host's wall clock."""
+    has_booted: bool = False
+    """Whether the boot has finished, and so will mount nothing more."""
 
     @property
     def disks(self) -> list[LogMount]:
         return [mount for mount in self.mounts if mount.is_disk]
 
     @property
-    def locked_points(self) -> set[str]:
-        """The mount points on whose devices the process holds a lock."""
-        return {mount.point for mount in self.mounts if mount.device in self.locks}
+    def surplus_locks(self) -> Counter[Device]:
+        """The locks that none of the directories explains."""
+        devices = {mount.path: mount.device for mount in self.mounts}
+        return Counter(self.locks) - Counter(devices.values())
+
+    def of(self, directories: Collection[str]) -> "LogMounts":
+        """Return the mounts of only these directories."""
+        wanted = {directory.rstrip("/") for directory in directories}
+        kept = tuple(mount for mount in self.mounts if mount.directory.rstrip("/") in wanted)
+        return replace(self, mounts=kept)
+
+
+def points_of(mounts: Iterable[LogMount]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(mount.point for mount in mounts))
 
 
 @dataclass(frozen=True)
 class LateDisks:
-    """Disks that were not mounted before a node started, or are still missing."""
+    """Disks that were not mounted before a node started, or are still missing. The recovery marker
+    keeps only their ``points``."""
 
     points: tuple[str, ...] = ()
     since_s: int | None = None
-    """By the host's clock: any segment on those disks that has changed since then is new. The
-    recovery marker does not keep this."""
+    """By the host's clock: any segment on those disks that has changed since then is new."""
+    all_points: tuple[str, ...] = ()
+    """The mount points of all the node's disks."""
+    is_certain: bool = True
+    """False if only the node's locks show it, and not its open files."""

@@ -10,7 +10,7 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.rules.hazards import HAZARDS
+from kafka_rolling_restart.rules.hazards import HAZARDS, running_data_dirs
 
 ATTEMPTS = 3
 RETRY_S = 2.0
@@ -36,6 +36,12 @@ def settings_of_all_brokers(roll: Roll) -> dict[int, RunningSettings | Unreadabl
     }
     roll.running_settings.update(roll.clock.in_parallel(requests))
     return {broker.id: roll.running_settings[broker.id] for broker in brokers}
+
+
+def running_dirs_of(roll: Roll, node_id: int) -> tuple[str, ...]:
+    """Return the log directories that a broker has reported before its restart, if it has."""
+    running = roll.running_settings.get(node_id)
+    return running_data_dirs(running) if isinstance(running, RunningSettings) else ()
 
 
 def request_settings(

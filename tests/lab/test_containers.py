@@ -4,6 +4,7 @@ import json
 import os
 import shlex
 import signal
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -217,3 +218,23 @@ def test_second_restart_by_the_restart_policy_stops_the_roll(
     assert result.code == "broker-failed-again"
     assert result.stderr.count("[broker-restarted-by-others]") == 1
     assert leader.pid == leader_pid
+
+
+def test_disk_over_the_volume_of_a_running_container_is_refused(
+    container_lab: ContainerLab, tmp_path: Path
+) -> None:
+    """The container keeps the directory below the disk, which is an empty overlay here."""
+    data = container_lab.host(2).directory / "data"
+    for name in "ab":
+        (tmp_path / name).mkdir()
+    assert roll(container_lab, *COMMANDS, "--dry-run").exit_code == 0
+    options = f"lowerdir={tmp_path}/a:{tmp_path}/b"
+    subprocess.run(["mount", "-t", "overlay", "-o", options, "none", data], check=True)
+    try:
+        result = roll(container_lab, *COMMANDS, "--dry-run")
+    finally:
+        subprocess.run(["umount", data], check=True)
+
+    assert result.exit_code == ExitCode.REFUSED, result.output
+    assert f"a disk was mounted at {data} after" in result.stderr
+    assert result.stderr.count("[restart-loses-data]") == 1

@@ -37,6 +37,7 @@ log.cleanup.policy LIST delete
 min.insync.replicas INT 1
 num.replica.fetchers INT 1
 """
+BOOT_S = 15.0  # from the first login after a reboot to the end of the boot
 FOREIGN_NODE_STOP_S = 10.0  # how long a node of another cluster takes to stop
 STOPS_FOREIGN_NODE = (FOREIGN_NODE, OWN_AND_FOREIGN_NODE)
 
@@ -62,6 +63,8 @@ class Disk(StrictAttributes):
         self.delay_s = delay_s
         self.shows_locks = shows_locks
         self.mounted_at = -FOREVER
+        self.is_in_fstab = False
+        self.boot_order: tuple[str, ...] = ()  # further lines of the response to that query
 
 
 class Machine(StrictAttributes):
@@ -436,6 +439,10 @@ class Machine(StrictAttributes):
         is_running = server.alive and str(server.jvm.pid) == pid
         is_on_disk = is_mounted and disk.mounted_at <= server.jvm.started_at
         yield f"clock {self._clock.time:.0f}"
+        if self._clock.time >= self._booted_at + BOOT_S:
+            yield "booted yes"
+        if disk is not None and disk.is_in_fstab:
+            yield f"listed {DATA_DIR}"
         if is_running and (disk is None or disk.shows_locks):
             yield f"lock {'103:11' if is_on_disk else 'fe:00'}"
         if is_running and is_mounted and not is_on_disk:
@@ -447,6 +454,7 @@ class Machine(StrictAttributes):
 
     def _boot_order(self, _server: Server, *_arguments: str) -> Iterator[str]:
         yield from (f"point {DATA_DIR}", "Before local-fs.target umount.target", "fstab defaults")
+        yield from self.disk.boot_order if self.disk else ()
 
     def _installed(self, server: Server, *_arguments: str) -> Iterator[str]:
         yield f"version {server.installed_version}"

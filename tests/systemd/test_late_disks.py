@@ -19,6 +19,7 @@ from tests.support.clusters.systemd_runs import BOOT_ID, run_in_shell, temporari
 
 from . import units
 from .fleet import CLUSTER_ID, SPARE_DISK
+from .fleet import TOPIC as FLEET_TOPIC
 from .network import on_the_bridge
 from .rootfs import OPERATOR, SERVICE_USER
 
@@ -125,6 +126,8 @@ def follow_steps(fleet, node, report, **by_hand):
         moved.update(path for path in directories if not path.endswith("__cluster_metadata-0"))
         for directory in moved:
             node.system.run(f"mv {directory} {SPARE_DISK}/")
+
+    def delete_clean_shutdown_file():
         node.system.run(f"rm -f {node.data}/data/.kafka_cleanshutdown")
 
     def run(command):
@@ -134,6 +137,7 @@ def follow_steps(fleet, node, report, **by_hand):
     steps = {
         "RequiresMountsFor": lambda: require_mount(node, report),
         "Move the directories": move_partitions,
+        "Delete .kafka_cleanshutdown": delete_clean_shutdown_file,
         **by_hand,
     }
     report.follow_steps(run, steps)
@@ -213,12 +217,80 @@ def test_disk_that_never_comes_is_named(fleet, node):
     fleet.wait_healthy()
 
 
-def test_plan_warns_urgently_about_a_disk_that_was_mounted_by_hand(fleet, node):
+@pytest.mark.parametrize("mounter", ["RequiresMountsFor", "start script"])
+def test_roll_does_not_wait_for_a_disk_that_the_start_mounts(fleet, node, mounter):
+    format_at_start(node)
+    node.system.write("etc/fstab", f"{SPARE_DISK} {node.data} none bind,noauto 0 0\n")
+    if mounter == "start script":
+        script = f"#!/bin/sh\nmountpoint -q {node.data} || mount {node.data}\n"
+        node.system.write("usr/local/sbin/unlock", script, mode=0o755)
+        # The drop-ins are read in the order of their names, so this precedes the format.
+        install(node, "kafka.service.d/a.conf", "[Service]", "ExecStartPre=+/usr/local/sbin/unlock")
+    else:
+        install(node, "kafka.service.d/mount.conf", "[Unit]", f"RequiresMountsFor={node.data}")
+
+    result = roll(fleet, "--broker-ids=2", "--unhealthy-time-limit=120")
+
+    assert result.exit_code == 0
+    assert result.seconds < 120
+    assert node.system.run(f"systemctl stop kafka; umount {node.data}; ls {node.data}") == ""
+
+
+def test_broker_with_a_dead_disk_starts_once_that_is_given_up_as_the_message_says(fleet, node):
+    """The second of two disks dies. It has the replica of one partition."""
+    system = node.system
+    first, point = f"{node.data}/data", "/mnt/second"
+    fstab = (system.root / "etc/fstab").read_text()
+    entry = f"{SPARE_DISK}/second {point} none bind,nofail,x-systemd.requires=dead.service 0 0\n"
+    system.write("etc/fstab", fstab + entry)
+    install(node, "dead.service", "[Service]", "Type=oneshot", "ExecStart=/bin/true")
+    system.run(
+        f"systemctl stop kafka && mkdir -p {SPARE_DISK}/second/data && systemctl start {point} && "
+        f"mv {first}/{FLEET_TOPIC}-0 {point}/data && "
+        f"grep -v directory.id {first}/meta.properties > {point}/data/meta.properties && "
+        f"chown -R {SERVICE_USER} {point} && "
+        f"echo log.dirs={first},{point}/data >> {node.properties}"
+    )
+    install(node, "kafka.service.d/mount.conf", "[Unit]", f"RequiresMountsFor={node.data} {point}")
+    system.run("systemctl enable --quiet --now kafka")
+    fleet.wait_healthy()
+    install(node, "dead.service", "[Service]", "Type=oneshot", "ExecStart=/bin/false")
+
+    result = roll(fleet, "--broker-ids=2", "--unhealthy-time-limit=30", AS_JSON)
+
+    report = report_of(result)
+    assert (result.exit_code, report.incidents) == (ExitCode.BROKER_DOWN, [(LOSES_DATA, [2])])
+    assert f"not mounted at {point} in time" in report.message
+    assert f"`RequiresMountsFor={node.data} {point}`" in report.message
+    assert "from log.dirs, from /etc/fstab and from RequiresMountsFor=" in report.message
+    system.run(f"sed -i 's|,{point}/data||' {node.properties}")
+    system.write("etc/fstab", fstab)
+    install(node, "kafka.service.d/mount.conf", "[Unit]", f"RequiresMountsFor={node.data}")
+    assert run_in_shell(fleet, report.step_commands[0]).exit_code == 0
+    fleet.wait_healthy()
+
+
+def test_listed_disk_that_comes_back_over_the_broker_leaves_it_stopped(fleet, node):
+    format_at_start(node)
+    node.system.run(f"systemctl stop kafka; umount {node.data}; systemctl enable -q --now kafka")
+    fleet.wait_healthy()
+    delay_disk(node, "/bin/sleep 20")
+    install(node, "ssh.service.d/late.conf", "[Unit]", f"RequiresMountsFor={node.data}")
+
+    result = roll(fleet, "--broker-ids=2", "--quiet", AS_JSON)
+
+    assert f"/etc/fstab has a disk at {node.data}, but it is not mounted" in result.stderr
+    assert (result.exit_code, result.code) == (ExitCode.BROKER_DOWN, LOSES_DATA)
+    assert node.pid == 0
+
+
+def test_plan_warns_about_a_disk_that_a_script_or_a_person_has_mounted(fleet, node):
     def warns(*options):
         return LATE_MOUNT in roll(fleet, "--broker-ids=2", "--dry-run", *options).output
 
     node.system.run(": > /etc/fstab; systemctl daemon-reload")
-    assert warns("--quiet")
+    assert warns()
+    assert not warns("--quiet")
 
     format_at_start(node)
     node.system.write("etc/fstab", f"{SPARE_DISK} {node.data} none bind 0 0\n")
@@ -236,10 +308,16 @@ def add_replica(fleet):
         wait_for("the new replica is in the ISR", is_in_sync, timeout=60)
 
 
-@pytest.mark.parametrize("replicas", [[2, 1], [2]], ids=["replicated", "single replica"])
+@pytest.mark.parametrize(
+    ("replicas", "is_restricted"),
+    [([2, 1], False), ([2], False), ([2, 1], True)],
+    ids=["replicated", "single replica", "restricted login"],
+)
 def test_disk_over_a_running_broker_is_refused_and_the_steps_keep_every_record(
-    fleet, node, replicas
+    fleet, node, replicas, is_restricted
 ):
+    if is_restricted:
+        node.system.write("etc/sudoers.d/ops", units.sudoers([units.BROKER]), mode=0o440)
     format_at_start(node)
     with topic_on(fleet, replicas):
         node.system.run(f"systemctl stop kafka; umount {node.data}; systemctl start kafka")

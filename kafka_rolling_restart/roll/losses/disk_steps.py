@@ -6,18 +6,26 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.mounts import LateDisks
 from kafka_rolling_restart.text import quoted
 
+GIVE_UP_DISK = (
+    "If you have given up that disk, remove it from log.dirs, from /etc/fstab and from "
+    "RequiresMountsFor=, run `systemctl daemon-reload`, and then start the broker"
+)
+
 
 def mount_disks(node: Broker, disks: LateDisks) -> str:
     return (
-        f"If the disk is not mounted at {', '.join(disks.points)} on {node.host}, mount it, and "
-        "make sure that /etc/fstab lists it"
+        f"If the disk is not mounted at {', '.join(disks.points)} on {node.host}, mount it. "
+        "Unless a script mounts it at boot, make sure that /etc/fstab lists it"
     )
 
 
 def require_mounts(disks: LateDisks) -> str:
+    others = "" if disks.all_points else ", with the mount points of any other log directories,"
     return (
-        f"On every host, add `RequiresMountsFor={' '.join(disks.points)}` to the [Unit] section of "
-        "the unit that starts Kafka, and run `systemctl daemon-reload`"
+        f"On every host, add `RequiresMountsFor={' '.join(disks.all_points or disks.points)}`"
+        f"{others} to the [Unit] section of the unit that starts Kafka, and run `systemctl "
+        "daemon-reload`. If a script mounts the disk at boot, order that unit after the script "
+        "instead"
     )
 
 
@@ -36,9 +44,11 @@ def close_gaps(node: Broker, disks: LateDisks) -> list[str]:
         f"If {node} has run below the disk, find the partitions that got new segments on it "
         f"meanwhile, because their logs have a gap. {search}",
         "Move the directories of those partitions (such as TOPIC-0) out of the log directory, so "
-        f"that {node} replicates them again from a broker without a gap, and delete "
-        ".kafka_cleanshutdown there. Never move __cluster_metadata-0. If a partition has no "
-        "in-sync replica on another broker, move only its new segments",
+        f"that {node} replicates them again from a broker without a gap. Never move "
+        "__cluster_metadata-0. If a partition has no in-sync replica on another broker, move only "
+        "its new segments",
+        f"Delete .kafka_cleanshutdown in each log directory of {node}, even if you have moved "
+        "nothing, so that it is not elected with an incomplete log",
         f"If {node} has several log directories, and now has a partition in two of them, move the "
         "copy that is not on this disk out too. Kafka does not start with two copies",
         f"Keep what you have moved on {node.host}, and the directory below the mount point, which "

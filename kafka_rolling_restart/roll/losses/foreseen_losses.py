@@ -1,6 +1,7 @@
 """Refuse a stop if it is known beforehand that the restart loses records.
 
-- A disk has been mounted over the running broker, see `hosts/mounts.py`.
+- A disk has been mounted over the running broker, see `hosts/mounts.py`. If only its locks show
+  that, the operator may confirm the plan anyway.
 - The plan warns that the restart may erase a log directory, the broker has the only replica of a
   partition with records, and nobody confirms that plan. This is checked again before the stop.
 """
@@ -12,8 +13,10 @@ from functools import partial
 
 from kafka_rolling_restart.errors import EndedEarly, RegistryUnavailable
 from kafka_rolling_restart.hosts.base import Readiness
-from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place, with_steps
 from kafka_rolling_restart.model.broker import Broker, names
+from kafka_rolling_restart.model.mounts import LateDisks
+from kafka_rolling_restart.model.offline_replicas import find_offline_replicas
 from kafka_rolling_restart.model.severity import SKIP_CHECK
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll.losses.disk_steps import close_gaps, require_mounts
@@ -37,44 +40,90 @@ def with_foreseen_losses(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int
             roll.erasable_nodes.add(node_id)
     erasures = _find_erasures(roll)
     judged = {}
-    for node_id, host in ready.items():
-        texts = filter(None, [_describe_covering_disks(host), erasures.get(node_id)])
-        problems = tuple(Problem(text, code=LOSES_DATA, is_urgent=True) for text in texts)
-        if roll.settings.no_configuration_check:
-            judged[node_id] = replace(host, warnings=(*host.warnings, *problems))
-        else:
-            judged[node_id] = replace(host, problems=(*host.problems, *problems))
+    for node_id, host in _without_offline_dirs(roll, ready).items():
+        findings = [erasures[node_id]] if erasures.get(node_id) else []
+        warnings = []
+        if disks := host.covering_disks:
+            text = _describe_covering_disks(disks)
+            if _is_refused(roll, disks):
+                findings.append(text)
+            else:
+                warnings.append(with_steps(text, _repair_steps(roll, roll.brokers[node_id], disks)))
+        judged[node_id] = replace(
+            host,
+            problems=(*host.problems, *map(_problem, findings)),
+            warnings=(*host.warnings, *map(_problem, warnings)),
+        )
     return judged
+
+
+def _problem(text: str) -> Problem:
+    return Problem(text, code=LOSES_DATA, is_urgent=True)
 
 
 # A disk that lies over a running broker
 
 
-def _describe_covering_disks(host: Readiness) -> str:
-    if host.covering_disks is None:
-        return ""
-    points = ", ".join(host.covering_disks.points)
+def _without_offline_dirs(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readiness]:
+    """A broker releases the lock of a directory that has failed, so its locks prove nothing."""
+    suspects = {
+        node_id
+        for node_id, host in ready.items()
+        if host.covering_disks and not host.covering_disks.is_certain
+    }
+    if suspects:
+        suspects.intersection_update(find_offline_replicas(roll.watch.read_state()))
+    return {
+        node_id: replace(host, covering_disks=None) if node_id in suspects else host
+        for node_id, host in ready.items()
+    }
+
+
+def _is_refused(roll: Roll, disks: LateDisks) -> bool:
+    is_checked = not roll.settings.no_configuration_check
+    return is_checked and (disks.is_certain or roll.settings.no_confirm)
+
+
+def _describe_covering_disks(disks: LateDisks) -> str:
+    evidence = "" if disks.is_certain else "its file locks show that "
     return (
-        f"the restart would LOSE DATA: a disk was mounted at {points} after the node had started, "
-        "so its logs are partly on that disk, and partly below it. After an ordinary restart, they "
-        "would have gaps"
+        f"the restart would LOSE DATA: {evidence}a disk was mounted at {', '.join(disks.points)} "
+        "after the node had started, so its logs are at least partly below that disk. After an "
+        "ordinary restart, records would be missing"
     )
 
 
 def find_repairs(roll: Roll, ready: Mapping[int, Readiness]) -> list[Incident]:
-    """Return the steps for the first node with such a disk. Nobody is paged, because the node has
-    all its records for as long as it runs."""
-    disks = {node: late for node in roll.plan if (late := ready[node.id].covering_disks)}
-    if not disks or roll.settings.no_configuration_check:
+    """Return the steps for the first node that is refused for such a disk. Nobody is paged, because
+    the node has all its records for as long as it runs."""
+    disks = {
+        node: late
+        for node in roll.plan
+        if (late := ready[node.id].covering_disks) and _is_refused(roll, late)
+    }
+    if not disks:
         return []
     node, *others = disks
+    steps = _repair_steps(roll, node, disks[node])
+    if others:
+        text = f"Once it is back in the ISR, run this command again for the steps for {others[0]}"
+        steps.append(Instruction(text, place=Place.LAST))
+    confirm = "" if disks[node].is_certain else "run without --no-confirm and confirm the plan, or "
+    summary = (
+        f"do not restart {names(list(disks))} without the steps below, which save the records. To "
+        f"accept the loss instead, {confirm}{SKIP_CHECK}"
+    )
+    return [Incident(Kind.DATA_LOSS, LOSES_DATA, summary, (node.id,), tuple(steps))]
+
+
+def _repair_steps(roll: Roll, node: Broker, disks: LateDisks) -> list[Instruction]:
     host = roll.hosts[node.id]
-    fixes = [require_mounts(disks[node]), *close_gaps(node, disks[node])]
+    fixes = [require_mounts(disks), *close_gaps(node, disks)]
     replicate = (
         f"If {node} has the only replica of any partition, first add a replica on another broker, "
         "with kafka-reassign-partitions.sh. It serves all its records only until it is stopped"
     )
-    steps = [
+    return [
         Instruction(replicate, place=Place.BEFORE_FIX),
         Instruction(
             f"Once all replicas are in the ISR, stop {node}",
@@ -86,14 +135,6 @@ def find_repairs(roll: Roll, ready: Mapping[int, Readiness]) -> list[Incident]:
         Instruction(f"Only then, start {node}", host.start_by_hand, Place.START, (node.id,)),
         *election_steps(election_command(roll.registry, roll.settings.command_config)),
     ]
-    if others:
-        text = f"Once it is back in the ISR, run this command again for the steps for {others[0]}"
-        steps.append(Instruction(text, place=Place.LAST))
-    summary = (
-        f"do not restart {names(list(disks))} without the steps below, which save the records. To "
-        f"accept the loss instead, {SKIP_CHECK}"
-    )
-    return [Incident(Kind.DATA_LOSS, LOSES_DATA, summary, (node.id,), tuple(steps))]
 
 
 # A log directory that the restart may erase

@@ -1,24 +1,27 @@
 """Make sure that a node runs on its own disks after --reboot. `hosts/mounts.py` explains the harm.
 
-1. Before the stop, the run notes on which mounts the old process shows a lock.
+1. Before the stop, the run notes the locks of the old process.
 2. Right before the reboot, it notes the mounts again, as --while-stopped may have changed them.
 3. After the reboot, the start waits for those mounts. If one never comes, the node is left stopped.
+   A start that may mount the disk itself waits only for the end of the boot.
 4. The host may start the node by itself, so `rejoin.py` has each new process judged once it has
    joined. A process that fails until its disk is there does no harm, and is not judged.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
 from kafka_rolling_restart.errors import EndedEarly, SshError
+from kafka_rolling_restart.hosts.mounts import find_covered_by_locks
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.changes import DataLoss, LossKind, RunningSettings
 from kafka_rolling_restart.model.membership import Presence
-from kafka_rolling_restart.model.mounts import LateDisks, LogMount, LogMounts
+from kafka_rolling_restart.model.mounts import LateDisks, LogMount, LogMounts, points_of
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.roll.roll import Roll, RollEvents
-from kafka_rolling_restart.rules.hazards import running_log_dirs
+from kafka_rolling_restart.roll.running_settings import running_dirs_of
+from kafka_rolling_restart.rules.hazards import running_data_dirs
 
 POLL_S = 3.0
 
@@ -28,10 +31,7 @@ def note_locks(roll: Roll, node: Broker, jvm: Jvm | None) -> None:
     if not roll.settings.reboot or roll.settings.no_configuration_check:
         return
     host = roll.hosts[node.id]
-    running = roll.running_settings.get(node.id)
-    directories = host.data_dirs
-    if not directories and isinstance(running, RunningSettings):  # its file may be private
-        directories = _running_dirs(running)
+    directories = [*host.data_dirs, *running_dirs_of(roll, node.id)]
     try:
         roll.mounts_before_stop[node.id] = host.read_mounts(directories, jvm.pid if jvm else None)
     except SshError as error:
@@ -43,10 +43,14 @@ def note_mounts(roll: Roll, node: Broker, upcoming: NextSettings | None) -> None
     mounts = roll.mounts_before_stop.get(node.id)
     if mounts is None:
         return
-    directories = [mount.directory for mount in mounts.mounts]
+    directories = roll.hosts[node.id].data_dirs or running_dirs_of(roll, node.id)
+    mounts = mounts.of(directories)
     if upcoming is not None and "log.dirs" in upcoming.values:
-        listed = [*upcoming.values["log.dirs"].split(","), *_metadata_dir(upcoming.values)]
-        directories = [directory.strip() for directory in listed]
+        listed = [
+            *upcoming.values["log.dirs"].split(","),
+            upcoming.values.get("metadata.log.dir", ""),
+        ]
+        directories = [directory.strip() for directory in listed if directory]
     with suppress(SshError):  # the mounts from before the stop then apply
         mounts = roll.hosts[node.id].read_mounts(directories, pid=None)
     roll.mounts_before_reboot[node.id] = mounts
@@ -54,18 +58,23 @@ def note_mounts(roll: Roll, node: Broker, upcoming: NextSettings | None) -> None
 
 def wait_for_disks(roll: Roll, node: Broker) -> DataLoss | None:
     """Step 3. Return a loss if a disk is still missing after --unhealthy-time-limit."""
+    host = roll.hosts[node.id]
     began = roll.clock.now()
     reported: Sequence[str] = ()
     # Meanwhile, another thread may judge the node, or find that it needs fewer disks.
     while node not in roll.data_losses and (disks := _noted(roll, node).disks):
+        waited_s = roll.clock.now() - began
+        is_over = waited_s >= roll.rule.limit
         try:
-            missing = _find_unmounted(disks, roll.hosts[node.id].read_mounts_again(disks, pid=None))
+            now = host.read_mounts_again(disks, pid=None)
+            missing = _find_unmounted(disks, now)
+            if now.has_booted or is_over:
+                missing = [disk for disk in missing if disk.point not in host.mounted_by_start]
             if not missing:
                 break
         except SshError:
             missing = []
-        waited_s = roll.clock.now() - began
-        if waited_s >= roll.rule.limit:
+        if is_over:
             if not missing or node in roll.data_losses:
                 break  # without a response, the start goes ahead, and step 4 judges it
             reason = (
@@ -73,11 +82,21 @@ def wait_for_disks(roll: Roll, node: Broker) -> DataLoss | None:
                 "use the empty directory below the mount point"
             )
             return _loss(roll, node, missing, reason)
-        if missing and (points := _points(missing)) != reported:
+        if missing and (points := points_of(missing)) != reported:
             reported = points
             text = f"waiting up to {roll.rule.limit - waited_s:.0f} s for its host to mount "
             RollEvents(roll, node).say(text + ", ".join(points))
         roll.clock.sleep(POLL_S)
+    return None
+
+
+def find_missing_after_start(roll: Roll, node: Broker) -> DataLoss | None:
+    """Return a loss if a start has failed, and has not mounted a disk that was left to it."""
+    host = roll.hosts[node.id]
+    disks = [disk for disk in _noted(roll, node).disks if disk.point in host.mounted_by_start]
+    with suppress(SshError):
+        if missing := _find_unmounted(disks, host.read_mounts_again(disks, pid=None)):
+            return _loss(roll, node, missing, "the disk is still missing, and its start has failed")
     return None
 
 
@@ -93,7 +112,7 @@ class DiskCheck:
 
     @property
     def is_pending(self) -> bool:
-        return not self._has_passed and bool(_noted(self._roll, self._node).disks)
+        return not self._has_passed and bool(_points_to_verify(self._roll, self._node))
 
     def compare(self, settings: RunningSettings | None) -> DataLoss | None:
         """Make one attempt, and return the loss if the node must be stopped. ``settings`` are those
@@ -108,7 +127,7 @@ class DiskCheck:
 
     def warn_if_incomplete(self) -> None:
         if self.is_pending:
-            points = ", ".join(_points(_noted(self._roll, self._node).disks))
+            points = ", ".join(_points_to_verify(self._roll, self._node))
             text = (
                 f"could not verify that it runs on the disk at {points}: {self._error}. The run "
                 "continues, so check that the disk was mounted before the broker started"
@@ -125,46 +144,31 @@ class DiskCheck:
             self._error = process.description
             return None
         pid = process.jvm.pid if process.jvm else None
-        if directories := _running_dirs(settings) if settings else host.read_data_dirs(pid):
-            self._forget_other_directories(directories)
+        if directories := running_data_dirs(settings) if settings else host.read_data_dirs(pid):
+            roll.mounts_before_reboot[node.id] = _noted(roll, node).of(directories)
         noted = _noted(roll, node)
-        now = host.read_mounts_again(noted.disks, pid)
+        now = host.read_mounts_again(noted.mounts, pid)
         before = roll.mounts_before_stop[node.id]
-        # Some file systems show their locks on another device, or not at all.
-        shows_locks = before.locked_points if pid else set()
-        unmounted = _find_unmounted(noted.disks, now)
-        unlocked = [disk for disk in noted.disks if disk.point in shows_locks - now.locked_points]
-        late = list(dict.fromkeys([*unmounted, *unlocked]))
-        # A process that runs below a mount has its lock elsewhere. One that is exiting, or has
-        # taken a log directory offline, only has fewer locks.
-        expected_locks = min(len({mount.path for mount in noted.mounts}), len(before.locks))
-        if unlocked and not unmounted and len(now.locks) < expected_locks:
-            self._error = "its process does not hold a lock in each of its log directories"
-            return None
-        if not late:
+        late = [*_find_unmounted(noted.disks, now), *find_covered_by_locks(now, before)]
+        if late:
+            reason = "it has started without that disk, and may have written below the mount point"
+            return replace(_loss(roll, node, late, reason), has_run=True)
+        if pid and before.locks and not now.locks:  # it may be exiting
+            self._error = "its process does not hold a lock in any log directory"
+        else:
             self._has_passed = True
-            return None
-        reason = "it has started without that disk, and may have written below the mount point"
-        return replace(_loss(roll, node, late, reason), has_run=True)
-
-    def _forget_other_directories(self, directories: Sequence[str]) -> None:
-        noted = _noted(self._roll, self._node)
-        used = {directory.rstrip("/") for directory in directories}
-        kept = tuple(mount for mount in noted.mounts if mount.directory.rstrip("/") in used)
-        self._roll.mounts_before_reboot[self._node.id] = replace(noted, mounts=kept)
+        return None
 
 
 def _noted(roll: Roll, node: Broker) -> LogMounts:
     return roll.mounts_before_reboot.get(node.id, LogMounts())
 
 
-def _running_dirs(settings: RunningSettings) -> tuple[str, ...]:
-    return (*running_log_dirs(settings), *_metadata_dir(settings.static))
-
-
-def _metadata_dir(values: Mapping[str, str | None]) -> list[str]:
-    directory = values.get("metadata.log.dir")
-    return [directory] if directory else []
+def _points_to_verify(roll: Roll, node: Broker) -> list[str]:
+    """Return the points of the node's disks, and of those that the reboot may bring back."""
+    noted = _noted(roll, node)
+    returning = filter(None, (mount.unmounted_point for mount in noted.mounts))
+    return list(dict.fromkeys([*points_of(noted.disks), *returning]))
 
 
 def _find_unmounted(disks: Sequence[LogMount], now: LogMounts) -> list[LogMount]:
@@ -173,11 +177,8 @@ def _find_unmounted(disks: Sequence[LogMount], now: LogMounts) -> list[LogMount]
     return [disk for disk in disks if len(points.get(disk.directory, "/")) < len(disk.point)]
 
 
-def _points(disks: Sequence[LogMount]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(disk.point for disk in disks))
-
-
 def _loss(roll: Roll, node: Broker, disks: Sequence[LogMount], reason: str) -> DataLoss:
     # The shutdown may have written to a segment in the second in which the mounts were noted.
-    late_disks = LateDisks(_points(disks), since_s=_noted(roll, node).clock_s + 1)
+    since_s = _noted(roll, node).clock_s + 1
+    late_disks = LateDisks(points_of(disks), since_s, tuple(_points_to_verify(roll, node)))
     return DataLoss(LossKind.LATE_DISK, reason=reason, late_disks=late_disks)

@@ -7,7 +7,12 @@ from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
 from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.changes import DataLoss, LossKind, LostLine
 from kafka_rolling_restart.registry.base import Registry, tool_options
-from kafka_rolling_restart.roll.losses.disk_steps import close_gaps, mount_disks, require_mounts
+from kafka_rolling_restart.roll.losses.disk_steps import (
+    GIVE_UP_DISK,
+    close_gaps,
+    mount_disks,
+    require_mounts,
+)
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.discards import Discard
 from kafka_rolling_restart.rules.hazards import (
@@ -114,7 +119,7 @@ def _restore_file(loss: DataLoss) -> str:
 
 def way_past(loss: DataLoss) -> str:
     if loss.kind is LossKind.LATE_DISK:
-        return "If you have given up that disk on purpose, start the broker as it is"
+        return GIVE_UP_DISK
     if loss.kind is LossKind.EMPTY_BROKER:
         return "To accept the loss instead, start the broker as it is"
     if loss.kind is LossKind.DISCARDED_SETTINGS:

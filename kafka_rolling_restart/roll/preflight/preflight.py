@@ -39,7 +39,7 @@ from kafka_rolling_restart.roll.preflight.findings import (
     suggest_listener,
 )
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.running_settings import read_running_settings
+from kafka_rolling_restart.roll.running_settings import read_running_settings, running_dirs_of
 from kafka_rolling_restart.roll.trouble import clients, replication
 from kafka_rolling_restart.roll.trouble.failed_disks import advise_on_failed_disks
 from kafka_rolling_restart.roll.verify.certificates import report_earliest_expiry, with_certificates
@@ -170,10 +170,10 @@ def _check_hosts(
     ids = dict.fromkeys(node.id for node in nodes if node.id in roll.hosts)
 
     def check_host(broker_id: int) -> None:
-        readiness = roll.hosts[broker_id].preflight(readings[broker_id].jvm)
-        checked_at = roll.clock.now()
         roll.running_settings[broker_id] = read_running_settings(roll, roll.brokers[broker_id])
-        checked[broker_id] = replace(readiness, at=checked_at)
+        directories = running_dirs_of(roll, broker_id)
+        readiness = roll.hosts[broker_id].preflight(readings[broker_id].jvm, directories)
+        checked[broker_id] = replace(readiness, at=roll.clock.now())
 
     reported_count, reported_at_s = 0, 0.0
 

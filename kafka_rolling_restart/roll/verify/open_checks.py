@@ -73,6 +73,13 @@ def find_suspicions(roll: Roll) -> list[Incident]:
             "restore the old directory. Do that BEFORE you elect a leader or resume the roll"
         )
         steps.insert(0, Instruction(text, place=Place.FIRST))
+        if rebooted := [node for node in nodes if checks[node].are_disks_unverified]:
+            text = (
+                f"On {names(rebooted)}, also check that each disk was mounted before the broker "
+                "started, because a late disk leaves gaps in replicated partitions too. A dry run "
+                "finds such a disk, and prints the steps"
+            )
+            steps.insert(1, Instruction(text, place=Place.FIRST))
         steps += election_steps(election_command(roll.registry, roll.settings.command_config))
     if not checks:
         return []

@@ -17,7 +17,12 @@ from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.changes import DataLoss, RunningSettings, Unreadable
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.restart.broker_restart import BrokerRestart
-from kafka_rolling_restart.roll.losses.late_disks import DiskCheck, note_mounts, wait_for_disks
+from kafka_rolling_restart.roll.losses.late_disks import (
+    DiskCheck,
+    find_missing_after_start,
+    note_mounts,
+    wait_for_disks,
+)
 from kafka_rolling_restart.roll.losses.leave_stopped import (
     keep_stopped,
     leave_stopped,
@@ -116,6 +121,15 @@ class RejoinCheck:
                 if not self._is_left_stopped:
                     leave_stopped(self._roll, self._node, loss)
 
+    def require_disks(self) -> None:
+        """After a failed start, raise `BrokerDown` with the steps for a disk that is missing."""
+        with self._lock:
+            if not self._is_left_stopped and (
+                loss := find_missing_after_start(self._roll, self._node)
+            ):
+                leave_stopped(self._roll, self._node, loss)
+                self.raise_if_left_stopped()
+
     def end_cancelled(self, restart: BrokerRestart) -> None:
         """Raise `BrokerDown` for a restart that the watching thread has cancelled. First wait for a
         start command that is still running, because it may start the broker again."""
@@ -192,6 +206,10 @@ class RejoinCheck:
     def is_data_unverified(self) -> bool:
         process = self._last_process()
         return process.offsets.is_incomplete or process.disks.is_pending
+
+    @property
+    def are_disks_unverified(self) -> bool:
+        return self._last_process().disks.is_pending
 
     @property
     def is_loss_suspected(self) -> bool:

@@ -969,23 +969,6 @@ def test_a_command_that_an_earlier_run_has_left_behind_is_found(
 
 
 @pytest.mark.parametrize(
-    ("response", "expected_codes"),
-    [(COMMAND_RUNNING, ["earlier-command-runs"]), (COMMAND_EXITED, [])],
-)
-def test_the_plan_warns_about_the_guard_of_an_earlier_version(
-    response: str, expected_codes: list[str]
-) -> None:
-    """The preflight warns if a guard from an earlier version of this tool still runs on the host.
-
-    Only those old guards have a process name that starts with "kafka-". The preflight searches for
-    that name.
-    """
-    query = query_script("command_runs", "kafka-rolling-restart-guard-[0-9a-f]")
-    readiness = make_host(FakeShell({query: (0, f"{response}\nend")})).preflight(jvm=None)
-    assert [warning.code for warning in readiness.warnings] == expected_codes
-
-
-@pytest.mark.parametrize(
     ("unit_properties", "starts_at_boot"),
     [
         ("UnitFileState enabled", True),

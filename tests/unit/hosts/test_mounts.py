@@ -6,10 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from kafka_rolling_restart.hosts.mounts import (
-    describe_unseen_covering,
-    find_boot_risks,
     find_covering_disks,
     parse_mounts,
+    read_boot_order,
 )
 from kafka_rolling_restart.hosts.profile import Profile
 from kafka_rolling_restart.model.broker import Jvm
@@ -28,6 +27,7 @@ LOCKS = """\
 2: FLOCK  ADVISORY  WRITE 77 fe:00:9 0 EOF
 3: POSIX  ADVISORY  WRITE 777 08:10:77 0 EOF
 """
+ROOT = "mount 254:0 ext4 /"
 OWNER = f"{os.getuid()} {os.getgid()}"
 
 
@@ -49,7 +49,7 @@ def test_each_directory_gets_its_innermost_mount_and_links_are_resolved(shell, t
         ("/", "ext4"),
     ]
     assert mounts.locks == ((259, 17),)
-    assert mounts.locked_points == {"/mnt/disk 1"}
+    assert mounts.mounts[1].outer_devices == {(254, 0), (0, 40)}
 
 
 def test_open_or_deleted_lock_file_is_not_covered(tmp_path):
@@ -61,14 +61,14 @@ def test_open_or_deleted_lock_file_is_not_covered(tmp_path):
 
 
 def mounts_of(*lines, kind="ext4", point="/data"):
-    response = ["clock 1000", *lines, "path /data/kafka", f"mount 8:16 {kind} {point}", "end"]
+    response = ["clock 1000", *lines, "path /data/kafka", ROOT, f"mount 8:16 {kind} {point}", "end"]
     return parse_mounts("\n".join(response), ["/data/kafka"])
 
 
 @pytest.mark.parametrize(
     ("lines", "disks"),
     [
-        (["covered /data/kafka", "lock fe:00"], LateDisks(("/data",), since_s=900)),
+        (["covered /data/kafka", "lock fe:00"], LateDisks(("/data",), 900, ("/data",))),
         (["covered /data/kafka", "lock 08:10"], None),
         (["covered /", "lock fe:00"], None),
         (["lock fe:00"], None),
@@ -76,20 +76,65 @@ def mounts_of(*lines, kind="ext4", point="/data"):
     ids=["mounted over it", "overlay", "lazily unmounted", "only the lock"],
 )
 def test_only_an_open_lock_file_on_another_device_shows_a_covering_disk(lines, disks):
-    assert find_covering_disks(mounts_of(*lines), Jvm(0, uptime_ms=100_000)) == disks
+    assert (
+        find_covering_disks(mounts_of(*lines), Jvm(0, uptime_ms=100_000), sees_open_files=True)
+        == disks
+    )
+
+
+DISKS = {
+    "/data/a": ["mount 8:16 ext4 /data"],
+    "/data/b/kafka": ["mount 8:16 ext4 /data", "mount 8:32 ext4 /data/b"],
+    "/var/kafka": [],
+}
 
 
 @pytest.mark.parametrize(
-    ("locks", "obstacle", "is_reported"),
+    ("directories", "locks", "covered"),
     [
-        (["lock fe:00"], "no sudo", True),
-        (["lock 08:10"], "no sudo", False),
-        ([], "no sudo", False),
-        (["lock fe:00"], "", False),
+        (["/data/a"], ["fe:00"], ("/data",)),
+        (["/data/a"], ["08:10", "fe:00"], None),
+        (["/data/a"], [], None),
+        (["/data/a"], ["08:30"], None),
+        (["/data/a", "/var/kafka"], ["fe:00"], None),
+        (["/data/a", "/var/kafka"], ["fe:00", "fe:00"], ("/data",)),
+        (["/data/a", "/data/b/kafka"], ["08:10"], None),
+        (["/data/a", "/data/b/kafka"], ["08:10", "08:10"], ("/data/b",)),
+    ],
+    ids=[
+        "late disk",
+        "lock of an agent",
+        "no locks shown",
+        "hot swap",
+        "offline beside a directory on the root disk",
+        "late beside a directory on the root disk",
+        "offline inner disk",
+        "late inner disk",
     ],
 )
-def test_restricted_login_learns_of_a_disk_without_a_lock(locks, obstacle, is_reported):
-    assert bool(describe_unseen_covering(mounts_of(*locks), obstacle)) == is_reported
+def test_missing_lock_needs_a_surplus_lock_further_out(directories, locks, covered):
+    lines = ["clock 1000", *(f"lock {device}" for device in locks)]
+    for directory in directories:
+        lines += [f"path {directory}", ROOT, *DISKS[directory]]
+    mounts = parse_mounts("\n".join([*lines, "end"]), directories)
+
+    disks = find_covering_disks(mounts, Jvm(0, uptime_ms=0), sees_open_files=False)
+
+    assert (disks and disks.points) == covered
+
+
+@pytest.mark.parametrize(
+    ("listed", "unmounted"),
+    [(r"/mnt/disk\x201/", "/mnt/disk 1"), ("/", ""), ("/mnt/disk", ""), ("none", "")],
+)
+def test_entry_of_fstab_above_a_directory_is_reported_urgently_if_unmounted(listed, unmounted):
+    response = f"clock 1\nlisted {listed}\npath /mnt/disk 1/kafka\n{ROOT}\nend"
+    mounts = parse_mounts(response, ["/mnt/disk 1/kafka"])
+
+    warnings = read_boot_order(None, mounts, "kafka", False, False).warnings
+
+    assert mounts.mounts[0].unmounted_point == unmounted
+    assert [warning.is_urgent for warning in warnings] == [True] * bool(unmounted)
 
 
 def test_host_without_systemd_gets_no_warning(tmp_path):
@@ -98,7 +143,7 @@ def test_host_without_systemd_gets_no_warning(tmp_path):
     queries = SimpleNamespace(send=lambda _limit, *query: run_query("sh", *query, path=tmp_path))
     node = SimpleNamespace(owner_queries=queries, profile=Profile("java", owner=OWNER))
 
-    assert list(find_boot_risks(node, mounts_of(), unit="", needs_format=False)) == []
+    assert read_boot_order(node, mounts_of(), "", False, is_start_opaque=False).warnings == ()
 
 
 # The properties of a mount, as systemd 252 shows them.
@@ -115,7 +160,7 @@ def urgencies(mount, unit_lines=(), needs_format=False, unit="kafka", **disk):
     response = "\n".join([*unit_lines, "point /data", *mount, "end"])
     queries = SimpleNamespace(send=lambda *_arguments: response)
     node = SimpleNamespace(owner_queries=queries, profile=Profile("java"))
-    warnings = list(find_boot_risks(node, mounts_of(**disk), unit, needs_format))
+    warnings = read_boot_order(node, mounts_of(**disk), unit, needs_format, False).warnings
     assert all("RequiresMountsFor=/data" in warning.text for warning in warnings)
     return [warning.is_urgent for warning in warnings]
 
@@ -125,7 +170,7 @@ def urgencies(mount, unit_lines=(), needs_format=False, unit="kafka", **disk):
     [
         (PLAIN, {}, []),
         (BY_HAND, {"point": "/"}, []),
-        (BY_HAND, {"needs_format": True}, [True]),
+        (BY_HAND, {"needs_format": True}, [False]),
         (BY_HAND, {"kind": "zfs"}, []),
         (BY_HAND, {"kind": "tmpfs"}, []),
         ((*BY_HAND, "fstab defaults"), {}, []),

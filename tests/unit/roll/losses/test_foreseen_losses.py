@@ -1,8 +1,12 @@
 """No broker is stopped if it is known beforehand that its restart loses records."""
 
+from dataclasses import replace
+
 import pytest
 
 from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryUnavailable
+from kafka_rolling_restart.hosts.owner import OwnerQueries
+from kafka_rolling_restart.model.cluster_state import Partition
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.machine import Disk
 from tests.simulation.schedule import Schedule
@@ -97,6 +101,55 @@ def test_disk_over_a_running_broker_is_refused_with_the_steps_for_one_broker():
     (repair,) = refusal.value.suspicions
     assert {step.broker_ids for step in repair.steps} == {(), (2,)}
     assert "broker 3" in repair.steps[-1].text
+
+
+@pytest.fixture
+def restricted(monkeypatch):
+    """Provide a disk over broker 2, and a login that cannot act as the brokers' user."""
+
+    def find_no_access(queries, *_arguments):
+        queries.obstacle = "sudoers does not allow it"
+
+    monkeypatch.setattr(OwnerQueries, "find_access", find_no_access)
+    world = cluster_with_disks_over(2)
+    world.settings_of = lambda server: {"log.dirs": f"/data/{server.id}"}
+    world.is_quiet = True
+    return world
+
+
+def test_restricted_login_is_refused_with_the_steps_if_nobody_confirms(restricted):
+    with pytest.raises(Refused, match="1 problem") as refusal:
+        restricted.run_cli()
+
+    (repair,) = refusal.value.suspicions
+    assert repair.broker_ids == (2,)
+    assert "confirm the plan" in repair.summary
+
+
+def test_restricted_login_may_confirm_a_warning_with_the_steps(restricted):
+    make_setup = restricted._setup
+    restricted._setup = lambda argv: make_setup([word for word in argv if word != "--no-confirm"])
+
+    assert restricted.run_cli().exit_code == 0
+    (warning,) = restricted.lines_with(LOSES_DATA)
+    assert "Delete .kafka_cleanshutdown" in warning
+
+
+@pytest.mark.parametrize("case", ["edited file", "added directory", "offline directory"])
+def test_restricted_login_gets_no_warning_for_a_sound_broker_without_a_lock(restricted, case):
+    """The file of broker 2 has a directory on the disk, and its only lock is on the root disk."""
+    if case == "offline directory":
+        offline = Partition("topic", 0, (2, 1), (1,), leader=1, offline_replicas=(2,))
+        state = restricted.registry.state
+        restricted.registry.state = lambda *args: replace(state(*args), ignored=(offline,))
+    else:
+        running = {"log.dirs": "/var/lib/kafka"} if case == "added directory" else {}
+        restricted.settings_of = lambda _server: running
+    restricted.arguments = ()
+
+    restricted.make_roll()
+
+    assert "LOSE" not in restricted.output
 
 
 def test_no_configuration_check_only_warns_about_such_a_disk():

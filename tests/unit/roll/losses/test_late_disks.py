@@ -9,8 +9,17 @@ from kafka_rolling_restart.incident import Kind
 from kafka_rolling_restart.roll import marker
 from tests.simulation.cli_world import CliWorld
 from tests.simulation.clock import FOREVER
-from tests.simulation.machine import Disk
-from tests.simulation.schedule import KRAFT, ZOOKEEPER, BrokerBehaviour, Schedule, TaskBehaviour
+from tests.simulation.machine import BOOT_S, Disk, unit_of
+from tests.simulation.schedule import (
+    KRAFT,
+    ZOOKEEPER,
+    BrokerBehaviour,
+    CommandBehaviour,
+    Schedule,
+    Signal,
+    TaskBehaviour,
+    every_attempt,
+)
 from tests.support.readers.last_lines import steps_of_error
 from tests.support.samples.properties_files import OPERATOR_FILE
 from tests.support.worlds.file_world import LOSES_DATA, FileWorld
@@ -81,6 +90,73 @@ def test_broker_is_not_started_if_its_disk_never_comes():
     assert "new segments" not in ending.text
 
 
+def with_start_that_may_mount(world, line):
+    for server in world.servers:
+        world.machine_of(server).disk.boot_order = (line.format(unit_of(server)),)
+    return world
+
+
+@pytest.mark.parametrize("line", ["RequiredBy {}.service", "WantedBy {}.service", "prelude yes"])
+def test_start_that_mounts_the_disk_waits_only_for_the_end_of_the_boot(line):
+    world = with_start_that_may_mount(cluster(DISABLED, FOREVER), line)
+    note_start = world.on_start_command
+
+    def mount(server, behaviour):
+        note_start(server, behaviour)
+        world.machine_of(server).disk.mounted_at = world.clock.now()
+
+    world.on_start_command = mount
+
+    assert world.run_quietly() == (0, "")
+    downtime_s = world.starts[0].at - world.stops[0].at
+    assert REBOOT.duration_s + BOOT_S <= downtime_s < world.schedule.unhealthy_time_limit_s
+
+
+def test_start_that_has_not_mounted_the_disk_is_judged():
+    world = with_start_that_may_mount(cluster(DISABLED, FOREVER), "prelude yes")
+
+    assert "has started without that disk" in assert_only_the_first_is_left_stopped(world).message
+
+
+def test_start_that_fails_for_a_dead_disk_says_how_to_give_it_up():
+    failing = every_attempt(CommandBehaviour(takes_effect=False, exit_code=1))
+    world = cluster(BrokerBehaviour(start_attempts=failing), FOREVER)
+
+    ending = assert_only_the_first_is_left_stopped(
+        with_start_that_may_mount(world, "RequiredBy {}.service")
+    )
+
+    assert "from log.dirs, from /etc/fstab and from RequiresMountsFor=" in ending.message
+
+
+@pytest.mark.parametrize("delay_s", [0.1, FOREVER], ids=["comes back", "stays away"])
+def test_listed_disk_that_is_not_mounted_is_reported_and_judged(delay_s):
+    world = cluster(ENABLED, delay_s)
+    for machine in world.machines:
+        machine.disk.is_in_fstab = True
+        machine.disk.mounted_at = FOREVER
+
+    if delay_s == FOREVER:
+        assert world.run().exit_code == 0
+    else:
+        assert "RequiresMountsFor=/data" in assert_only_the_first_is_left_stopped(world).text
+    assert "/etc/fstab has a disk at /data, but it is not mounted" in world.output
+
+
+@pytest.mark.parametrize(("old_locks", "exit_code"), [(2, 0), (1, ExitStatus.BROKER_DOWN)])
+def test_lock_of_an_agent_does_not_make_an_offline_directory_a_late_disk(old_locks, exit_code):
+    """The new process has only a lock on the root disk. The old one had that of its directory, and
+    perhaps the same other one."""
+    world = cluster(ENABLED, delay_s=0)
+    host = world.hosts[0]
+    before, after = host.read_mounts, host.read_mounts_again
+    locks = ((259, 17), (254, 0))
+    host.read_mounts = lambda dirs, pid: replace(before(dirs, pid), locks=locks[:old_locks])
+    host.read_mounts_again = lambda disks, pid: replace(after(disks, pid), locks=locks[1:])
+
+    assert world.run().exit_code == exit_code
+
+
 def test_locks_are_not_judged_if_the_old_process_showed_none():
     assert cluster(ENABLED, delay_s=0, shows_locks=False).run_quietly() == (0, "")
     assert_only_the_first_is_left_stopped(cluster(ENABLED, FOREVER, shows_locks=False))
@@ -118,6 +194,17 @@ def test_unanswered_query_is_repeated_and_is_no_missing_disk(failures, exit_code
 
     assert world.run().exit_code == exit_code
     assert ("could not verify that it runs on the disk" in world.output) == (exit_code == 0)
+
+
+def test_interrupted_run_says_that_an_unverified_disk_harms_replicated_partitions_too():
+    signals = (Signal(after_stop=1, delay_s=1),)
+    world = with_disks(
+        FileWorld(OPERATOR_FILE, OPERATOR_FILE, post_stop=REBOOT, signals=signals), delay_s=0
+    )
+    world.hosts[0].read_mounts_again = raising(SshError("timed out"))
+
+    assert world.run().exit_code == 143
+    assert "replicated partitions too" in world.ending.text
 
 
 @pytest.mark.parametrize(("delay_s", "exit_code"), [(0, 0), (100, ExitStatus.BROKER_DOWN)])

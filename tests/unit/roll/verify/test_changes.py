@@ -455,7 +455,7 @@ def test_last_process_decides_whether_a_change_was_applied():
 
 
 def test_old_process_is_not_judged_while_it_is_still_a_member():
-    """The stop takes effect after 20 s. Only the preflight requests the settings of JVM 1."""
+    """The stop takes effect after 20 s. Only the preflight requests the settings of a JVM 1."""
     slow_stop = BrokerBehaviour(stop=CommandBehaviour(effect_after_s=20, exits_after_s=25))
     world = world_with_replaced_file(OPERATOR_FILE, brokers=(slow_stop,) * 3, plan_size=1)
     jvm_numbers = []
