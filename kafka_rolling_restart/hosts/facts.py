@@ -358,6 +358,14 @@ def data_dirs(pairs: Sequence[tuple[str, str]]) -> tuple[str, ...]:
     return tuple(path for value in _data_dir_values(pairs) for path in _listed(value))
 
 
+def locked_dirs(pairs: Sequence[tuple[str, str]]) -> tuple[str, ...]:
+    """Return those of `data_dirs` that the node locks. A controller has only its metadata log."""
+    if node_settings(pairs).is_broker is not False:
+        return data_dirs(pairs)
+    logs, metadata = _data_dir_values(pairs)
+    return _listed(metadata or logs)[:1]
+
+
 def has_unknown_data_dirs(pairs: Sequence[tuple[str, str]]) -> bool:
     """Return whether the file, if it was read, may have directories that `data_dirs` leaves out."""
     is_cut = "settings_cut" in dict(pairs)

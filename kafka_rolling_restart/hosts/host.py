@@ -175,11 +175,15 @@ class Host:
         return self._node.profile.data_dirs
 
     @property
+    def locked_dirs(self) -> Sequence[str]:
+        return self._node.profile.locked_dirs
+
+    @property
     def mounted_by_start(self) -> frozenset[str]:
         return self._node.profile.mounted_by_start
 
-    def read_data_dirs(self, pid: int | None) -> Sequence[str]:
-        return self._prober.read_data_dirs(pid)
+    def read_locked_dirs(self, pid: int | None) -> Sequence[str]:
+        return self._prober.read_locked_dirs(pid)
 
     def read_mounts(self, directories: Sequence[str], pid: int | None) -> LogMounts:
         return read_mounts(self._node, directories, pid)

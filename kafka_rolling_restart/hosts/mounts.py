@@ -141,6 +141,16 @@ def find_covering_disks(mounts: LogMounts, jvm: Jvm, sees_open_files: bool) -> L
     return LateDisks(points_of(covered), started_s, points_of(mounts.disks), sees_open_files)
 
 
+def describe_unverified_covering(disks: LateDisks) -> str:
+    """Describe what the locks show for the directories of a file that may have been edited."""
+    return (
+        f"its locks do not match a log directory on {', '.join(disks.points)}. Unless you have "
+        "just changed log.dirs, that disk was mounted after its start, and a restart loses "
+        "records. To verify that, "
+        "repeat the dry run with a login that may act as the broker's user"
+    )
+
+
 @dataclass(frozen=True)
 class BootOrder:
     """What a reboot does with a node's disks."""
@@ -166,7 +176,8 @@ def read_boot_order(
         raise SshError("the host did not report its boot order", code="process-check-failed")
     values = dict(pairs)
     starts_empty = not needs_format or "formats" in values
-    mounted_by_start = set(types if is_start_opaque or "prelude" in values else ())
+    may_mount_any = is_start_opaque or "prelude" in values
+    mounted_by_start = set(types if may_mount_any else ())
     unlisted = []
     late = []
     for mount in map(dict, _sections(pairs, "point")):
@@ -180,7 +191,10 @@ def read_boot_order(
             mount, unit, values.get("unit_after", "").split()
         ):
             late.append(point)
-    warnings += _warn_of_late(unlisted, late, list(types), unit)
+    # With such a requirement, systemd would wait for the disk before the start can unlock it.
+    exception = ". Change nothing if the start itself mounts it" if may_mount_any else ""
+    for text in _describe_late(unlisted, late, list(types), unit):
+        warnings.append(Problem(text + exception, code=LATE_MOUNT))
     return BootOrder(tuple(warnings), frozenset(mounted_by_start))
 
 
@@ -196,9 +210,9 @@ def _warn_of_unmounted(mounts: LogMounts) -> list[Problem]:
     return [Problem(text, code=LATE_MOUNT, is_urgent=True)]
 
 
-def _warn_of_late(
+def _describe_late(
     unlisted: Sequence[str], late: Sequence[str], all_points: Sequence[str], unit: str
-) -> list[Problem]:
+) -> list[str]:
     """Neither warning is urgent, because a sound host can get it on every run."""
     name = unit + SERVICE if unit else "the unit that starts it at boot"
     requirement = f"`RequiresMountsFor={' '.join(all_points)}` to the [Unit] section of {name}"
@@ -216,7 +230,7 @@ def _warn_of_late(
             "on the empty directory below it. The run would then leave it stopped. "
             f"Add {requirement}"
         )
-    return [Problem(text, code=LATE_MOUNT) for text in texts]
+    return texts
 
 
 def _boot_waits_for(mount: Mapping[str, str], unit: str, unit_after: Sequence[str]) -> bool:

@@ -22,11 +22,11 @@ list_covered() {
         done' "/proc/$1"
 }
 
-# has_booted: has the boot finished? Without systemd, a host that accepts a login is assumed to have booted.
+# has_booted: has the boot finished? Without systemd, it is assumed to take 90 s.
 has_booted() {
     case $(systemctl is-system-running) in
         running | degraded) ;;
-        *) [ ! -d /run/systemd/system ] ;;
+        *) [ ! -d /run/systemd/system ] && [ "$(cut -d . -f 1 /proc/uptime)" -ge 90 ] ;;
     esac
 }
 

@@ -22,6 +22,7 @@ from kafka_rolling_restart.hosts.facts import (
     ends_with_login,
     file_system_types,
     has_unknown_data_dirs,
+    locked_dirs,
     node_settings,
     parse,
     volatile_dirs,
@@ -29,6 +30,7 @@ from kafka_rolling_restart.hosts.facts import (
 )
 from kafka_rolling_restart.hosts.mounts import (
     BootOrder,
+    describe_unverified_covering,
     find_covering_disks,
     read_boot_order,
     read_mounts,
@@ -59,7 +61,6 @@ from kafka_rolling_restart.model.broker import Jvm
 from kafka_rolling_restart.model.host_process import HostProcess
 from kafka_rolling_restart.model.membership import Presence
 from kafka_rolling_restart.model.mounts import LateDisks, LogMounts
-from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.severity import Fault, Moment, Severity
 from kafka_rolling_restart.model.verdict import Problem
 
@@ -165,7 +166,9 @@ class HostPreflight:
         log_dir_warnings, skipped = self._check_log_dirs(visible_jvm, profile)
         warnings += log_dir_warnings
         unchecked += skipped
-        running_dirs = running_dirs or self._find_unedited_dirs(profile, configuration.settings)
+        is_unedited = configuration.settings is not None and not configuration.settings.is_edited
+        if not running_dirs and is_unedited and not profile.unknown_dirs_reason:
+            running_dirs = profile.locked_dirs
         covering_disks, boot_order, skipped = self._check_mounts(
             visible_jvm, profile, units, process, running_dirs
         )
@@ -287,6 +290,7 @@ class HostPreflight:
             profile = replace(
                 profile,
                 data_dirs=data_dirs(pairs),
+                locked_dirs=locked_dirs(pairs),
                 unknown_dirs_reason=self._unknown_dirs_reason(pairs),
                 has_settings_query_failed=is_incomplete or self._owner_queries.has_sudo_failed,
             )
@@ -350,16 +354,6 @@ class HostPreflight:
                 skipped.append(self._unmeasured(types_output))
         return warnings, skipped
 
-    def _find_unedited_dirs(self, profile: Profile, file: NextSettings | None) -> Sequence[str]:
-        """Return the directories that the process locks, if its file shows them for certain."""
-        if file is None or file.is_edited or profile.unknown_dirs_reason:
-            return ()
-        if self._node.process_query.is_broker is False:  # a controller has only its metadata log
-            return [
-                file.values.get("metadata.log.dir", "").strip() or "".join(profile.data_dirs[:1])
-            ]
-        return profile.data_dirs
-
     def _check_mounts(
         self,
         jvm: Jvm | None,
@@ -375,9 +369,15 @@ class HostPreflight:
         node = replace(self._node, profile=profile)
         covering_disks = None
         boot_order = BootOrder()
+        skipped = []
         try:
             mounts = read_mounts(node, [*profile.data_dirs, *running_dirs], jvm.pid)
-            covering_disks = self._find_covering_disks(mounts, jvm, process, running_dirs)
+            directories = running_dirs or profile.locked_dirs
+            covering_disks = self._find_covering_disks(mounts, jvm, process, directories)
+            if covering_disks and not (covering_disks.is_certain or running_dirs):
+                reason = describe_unverified_covering(covering_disks)
+                skipped.append(Unchecked(LOG_DIRS, reason, is_failure=True))
+                covering_disks = None
             if node.reboots:
                 service = process.lookalike_units.get(jvm.pid, "").removesuffix(SERVICE)
                 is_launch_known = units.start_unit is not None or node.container.exists
@@ -390,11 +390,11 @@ class HostPreflight:
                     is_start_opaque=not (node.is_start_plain and is_launch_known),
                 )
         except SshError:
-            return covering_disks, boot_order, [Unchecked(LOG_DIRS, UNMEASURED_DIRS, True)]
-        return covering_disks, boot_order, []
+            skipped.append(Unchecked(LOG_DIRS, UNMEASURED_DIRS, is_failure=True))
+        return covering_disks, boot_order, skipped
 
     def _find_covering_disks(
-        self, mounts: LogMounts, jvm: Jvm, process: HostProcess, running_dirs: Sequence[str]
+        self, mounts: LogMounts, jvm: Jvm, process: HostProcess, directories: Sequence[str]
     ) -> LateDisks | None:
         container = self._node.container
         if container.exists or process.is_in_container:
@@ -402,7 +402,7 @@ class HostPreflight:
                 return None
         elif not self._owner_queries.obstacle:
             return find_covering_disks(mounts, jvm, sees_open_files=True)
-        return find_covering_disks(mounts.of(running_dirs), jvm, sees_open_files=False)
+        return find_covering_disks(mounts.of(directories), jvm, sees_open_files=False)
 
     def _unmeasured(self, output: str) -> Unchecked:
         """Explain a response that lacks the file system of a log directory."""

@@ -7,10 +7,10 @@ from kafka_rolling_restart.errors import SshError
 from kafka_rolling_restart.hosts.base import FileChange, LastLogErrors
 from kafka_rolling_restart.hosts.facts import (
     QUERY_TIMEOUT_S,
-    data_dirs,
     has_unknown_data_dirs,
     judge_changes,
     left_unclean,
+    locked_dirs,
     parse,
 )
 from kafka_rolling_restart.hosts.log_errors import (
@@ -161,13 +161,13 @@ class Prober:
         except Exception:  # it is only for a warning, and the broker waits for its start
             return ""
 
-    def read_data_dirs(self, pid: int | None) -> Sequence[str]:
-        """Return the log directories in the properties file of a process, or nothing unless all of
-        them are known. Raises `SshError`."""
+    def read_locked_dirs(self, pid: int | None) -> Sequence[str]:
+        """Return the directories that a process locks by its properties file, or nothing unless all
+        of them are known. Raises `SshError`."""
         if pid is None:
             return ()
         pairs = parse(self._node.owner_queries.send(QUERY_TIMEOUT_S, "settings", pid))
-        return () if has_unknown_data_dirs(pairs) else data_dirs(pairs)
+        return () if has_unknown_data_dirs(pairs) else locked_dirs(pairs)
 
     def find_outdated_unit(self) -> str:
         """Return the problem if the unit has changed, and systemd has not reloaded it. Never

@@ -23,6 +23,8 @@ class Profile:
     """The directories of the node's partitions, if its process certainly uses them."""
     data_dirs: tuple[str, ...] = ()
     """The log directories in its properties file, including that of the metadata log."""
+    locked_dirs: tuple[str, ...] = ()
+    """Those of them that a process with that file locks."""
     is_kraft: bool = False
     """Whether that file shows that the node cannot start on an unformatted directory."""
     mounted_by_start: frozenset[str] = frozenset()

@@ -88,14 +88,14 @@ def lacks(other: RunningSettings, lost: LostLine) -> bool:
 
 
 def find_common_lines(brokers: Sequence[RunningSettings]) -> dict[str, str]:
-    """Return the protecting lines with which most of these brokers run."""
+    """Return the protecting lines with which at least half of these brokers run."""
     counts = Counter(
         (name, value.strip())
         for running in brokers
         for name, value in running.static.items()
         if value and LISTENER_PREFIX.sub("", name) in (AUTHORIZER, CLIENT_AUTH, MIN_ISR)
     )
-    return dict(line for line, count in counts.items() if count > len(brokers) / 2)
+    return dict(line for line, count in counts.items() if count >= len(brokers) / 2)
 
 
 def with_expected_lines(

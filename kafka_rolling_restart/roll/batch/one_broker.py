@@ -246,7 +246,7 @@ def _start_after_tasks(roll: Roll, restart: BrokerRestart, rejoin: RejoinCheck) 
         if restart.status.is_running:  # it may yet join, with a file that its start has generated
             rejoin.require_safe_start()
         else:
-            rejoin.require_disks()
+            rejoin.require_disks(error)
         if too_old:
             raise BrokerDown(f"{too_old}. {error}", code=KAFKA_TOO_OLD, parts=[error]) from error
         raise

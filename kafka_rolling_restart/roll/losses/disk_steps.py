@@ -8,7 +8,8 @@ from kafka_rolling_restart.text import quoted
 
 GIVE_UP_DISK = (
     "If you have given up that disk, remove it from log.dirs, from /etc/fstab and from "
-    "RequiresMountsFor=, run `systemctl daemon-reload`, and then start the broker"
+    "RequiresMountsFor=, run `systemctl daemon-reload`, and then start the broker. If the disk had "
+    "its only log directory or its metadata log, first provide a new one, and with KRaft, format it"
 )
 
 
@@ -25,7 +26,7 @@ def require_mounts(disks: LateDisks) -> str:
         f"On every host, add `RequiresMountsFor={' '.join(disks.all_points or disks.points)}`"
         f"{others} to the [Unit] section of the unit that starts Kafka, and run `systemctl "
         "daemon-reload`. If a script mounts the disk at boot, order that unit after the script "
-        "instead"
+        "instead. If the start itself mounts it, do neither"
     )
 
 

@@ -48,6 +48,7 @@ def with_foreseen_losses(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int
             if _is_refused(roll, disks):
                 findings.append(text)
             else:
+                text += ". To keep them, do not restart it with this run, but follow these steps"
                 warnings.append(with_steps(text, _repair_steps(roll, roll.brokers[node_id], disks)))
         judged[node_id] = replace(
             host,

@@ -3,7 +3,8 @@
 1. Before the stop, the run notes the locks of the old process.
 2. Right before the reboot, it notes the mounts again, as --while-stopped may have changed them.
 3. After the reboot, the start waits for those mounts. If one never comes, the node is left stopped.
-   A start that may mount the disk itself waits only for the end of the boot.
+   A start that may mount the disk itself waits only for the end of the boot. So does one for
+   which fstab lists a disk that was not mounted before.
 4. The host may start the node by itself, so `rejoin.py` has each new process judged once it has
    joined. A process that fails until its disk is there does no harm, and is not judged.
 """
@@ -31,7 +32,7 @@ def note_locks(roll: Roll, node: Broker, jvm: Jvm | None) -> None:
     if not roll.settings.reboot or roll.settings.no_configuration_check:
         return
     host = roll.hosts[node.id]
-    directories = [*host.data_dirs, *running_dirs_of(roll, node.id)]
+    directories = [*host.locked_dirs, *running_dirs_of(roll, node.id)]
     try:
         roll.mounts_before_stop[node.id] = host.read_mounts(directories, jvm.pid if jvm else None)
     except SshError as error:
@@ -62,15 +63,18 @@ def wait_for_disks(roll: Roll, node: Broker) -> DataLoss | None:
     began = roll.clock.now()
     reported: Sequence[str] = ()
     # Meanwhile, another thread may judge the node, or find that it needs fewer disks.
-    while node not in roll.data_losses and (disks := _noted(roll, node).disks):
+    while node not in roll.data_losses and _points_to_verify(roll, node):
+        noted = _noted(roll, node)
         waited_s = roll.clock.now() - began
         is_over = waited_s >= roll.rule.limit
         try:
-            now = host.read_mounts_again(disks, pid=None)
-            missing = _find_unmounted(disks, now)
+            now = host.read_mounts_again(noted.mounts, pid=None)
+            missing = _find_unmounted(noted.disks, now)
+            may_return = any(mount.unmounted_point for mount in now.mounts)
             if now.has_booted or is_over:
                 missing = [disk for disk in missing if disk.point not in host.mounted_by_start]
-            if not missing:
+                may_return = False
+            if not missing and not may_return:
                 break
         except SshError:
             missing = []
@@ -144,7 +148,7 @@ class DiskCheck:
             self._error = process.description
             return None
         pid = process.jvm.pid if process.jvm else None
-        if directories := running_data_dirs(settings) if settings else host.read_data_dirs(pid):
+        if directories := running_data_dirs(settings) if settings else host.read_locked_dirs(pid):
             roll.mounts_before_reboot[node.id] = _noted(roll, node).of(directories)
         noted = _noted(roll, node)
         now = host.read_mounts_again(noted.mounts, pid)

@@ -6,7 +6,7 @@
 
 The first two make an exception for the undoing of a change: another broker already runs without the
 line. The third does not, because a resumed roll would then spread the fault. For the same reason, a
-run with post-stop tasks also expects each broker to start with the lines that most brokers have.
+run with post-stop tasks also expects each broker to start with the lines that half of them have.
 """
 
 from collections.abc import Mapping, Sequence
@@ -67,7 +67,8 @@ def with_lost_protections(roll: Roll, ready: Mapping[int, Readiness]) -> dict[in
             host = _with_warnings(host, _describe_unhighlighted(roll, node, host.settings, lines))
         judged[node_id] = host
     if roll.tasks.post_stop:
-        accepted = {name for names in roll.accepted_lines.values() for name in names}
+        brokers = [node for node in roll.plan if node.is_broker]
+        accepted = {name for node in brokers for name in roll.accepted_lines[node.id]}
         common = find_common_lines(_readable_brokers(roll))
         roll.common_lines = {name: common[name] for name in common.keys() - accepted}
         judged = {
@@ -91,7 +92,7 @@ def _describe_unhighlighted(
 
 
 def _with_missing_lines(roll: Roll, node_id: int, host: Readiness) -> Readiness:
-    """Warn about a broker that already runs without a line that most brokers have."""
+    """Warn about a broker that already runs without one of the common lines."""
     running = roll.running_settings[node_id]
     if (
         not isinstance(running, RunningSettings)
@@ -102,11 +103,12 @@ def _with_missing_lines(roll: Roll, node_id: int, host: Readiness) -> Readiness:
     upcoming = host.settings or as_read_at_start(running, None)
     lines = find_lost_protections(expected, upcoming, Discard())
     missing = [lost for lost in lines if lost.name not in running.static]
+    result = ", and the run stops after this broker" if roll.settings.no_confirm else ""
     if not roll.settings.no_confirm:
         roll.accepted_lines[node_id].update(lost.name for lost in missing)
     texts = [
-        f"unlike most brokers, it runs without `{lost.line}`. Unless that line is restored before "
-        f"its start, {lost.harm}. {_intend([lost])}"
+        f"unlike other brokers, it runs without `{lost.line}`. Unless that line is restored before "
+        f"its start, {lost.harm}{result}. {_intend([lost])}"
         for lost in missing
     ]
     return _with_warnings(host, texts)

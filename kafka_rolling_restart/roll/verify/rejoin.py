@@ -13,6 +13,7 @@ from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.model.broker import Broker, Jvm
 from kafka_rolling_restart.model.changes import DataLoss, RunningSettings, Unreadable
 from kafka_rolling_restart.model.next_settings import NextSettings
@@ -121,12 +122,14 @@ class RejoinCheck:
                 if not self._is_left_stopped:
                     leave_stopped(self._roll, self._node, loss)
 
-    def require_disks(self) -> None:
+    def require_disks(self, failure: BrokerDown) -> None:
         """After a failed start, raise `BrokerDown` with the steps for a disk that is missing."""
         with self._lock:
             if not self._is_left_stopped and (
                 loss := find_missing_after_start(self._roll, self._node)
             ):
+                finding = failure.finding or str(failure)  # without the advice to start it
+                self._roll.report.warn(finding, self._roll.label(self._node), code=failure.code)
                 leave_stopped(self._roll, self._node, loss)
                 self.raise_if_left_stopped()
 

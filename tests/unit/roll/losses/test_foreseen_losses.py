@@ -135,21 +135,28 @@ def test_restricted_login_may_confirm_a_warning_with_the_steps(restricted):
     assert "Delete .kafka_cleanshutdown" in warning
 
 
-@pytest.mark.parametrize("case", ["edited file", "added directory", "offline directory"])
-def test_restricted_login_gets_no_warning_for_a_sound_broker_without_a_lock(restricted, case):
-    """The file of broker 2 has a directory on the disk, and its only lock is on the root disk."""
-    if case == "offline directory":
-        offline = Partition("topic", 0, (2, 1), (1,), leader=1, offline_replicas=(2,))
-        state = restricted.registry.state
-        restricted.registry.state = lambda *args: replace(state(*args), ignored=(offline,))
-    else:
-        running = {"log.dirs": "/var/lib/kafka"} if case == "added directory" else {}
-        restricted.settings_of = lambda _server: running
-    restricted.arguments = ()
+def test_restricted_login_judges_the_running_directories_and_not_those_of_the_file(restricted):
+    restricted.settings_of = lambda _server: {"log.dirs": "/var/lib/kafka"}
+
+    assert restricted.run_cli().exit_code == 0
+    assert restricted.output == ""
+
+
+def test_restricted_login_takes_an_offline_directory_for_no_evidence(restricted):
+    offline = Partition("topic", 0, (2, 1), (1,), leader=1, offline_replicas=(2,))
+    state = restricted.registry.state
+    restricted.registry.state = lambda *args: replace(state(*args), under_replicated=(offline,))
 
     restricted.make_roll()
 
-    assert "LOSE" not in restricted.output
+    assert LOSES_DATA not in restricted.output
+
+
+def test_restricted_login_is_only_warned_if_the_running_directories_are_unknown(restricted):
+    restricted.settings_of = lambda _server: {}
+
+    assert restricted.run_cli().exit_code == 0
+    assert "its locks do not match a log directory on /data" in restricted.output
 
 
 def test_no_configuration_check_only_warns_about_such_a_disk():

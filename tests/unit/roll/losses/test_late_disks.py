@@ -143,6 +143,29 @@ def test_listed_disk_that_is_not_mounted_is_reported_and_judged(delay_s):
     assert "/etc/fstab has a disk at /data, but it is not mounted" in world.output
 
 
+def test_start_waits_for_a_listed_disk_that_the_boot_may_bring_back():
+    world = cluster(DISABLED, delay_s=BOOT_S - 1)
+    disk = world.machines[0].disk
+    disk.is_in_fstab = True
+    disk.mounted_at = FOREVER
+
+    assert world.run().exit_code == 0
+    assert world.servers[0].jvm.started_at >= disk.mounted_at
+
+
+def test_unused_log_dirs_of_a_controller_does_not_explain_its_lock():
+    world = cli_cluster(delay_s=0.1)
+    machine = world.machines[3]
+    settings = machine._settings_lines
+    directories = ["set log.dirs=/var/lib/kafka", "set metadata.log.dir=/data/4"]
+    machine._settings_lines = lambda server: [*settings(server), *directories]
+    world.servers[3].behaviour = ENABLED
+
+    result = world.run_cli("--reboot", "--roles=controllers", "--broker-ids=4")
+
+    assert (result.exit_code, world.ending.code) == (ExitStatus.BROKER_DOWN, LOSES_DATA)
+
+
 @pytest.mark.parametrize(("old_locks", "exit_code"), [(2, 0), (1, ExitStatus.BROKER_DOWN)])
 def test_lock_of_an_agent_does_not_make_an_offline_directory_a_late_disk(old_locks, exit_code):
     """The new process has only a lock on the root disk. The old one had that of its directory, and
@@ -201,7 +224,8 @@ def test_interrupted_run_says_that_an_unverified_disk_harms_replicated_partition
     world = with_disks(
         FileWorld(OPERATOR_FILE, OPERATOR_FILE, post_stop=REBOOT, signals=signals), delay_s=0
     )
-    world.hosts[0].read_mounts_again = raising(SshError("timed out"))
+    time_out = raising(SshError("timed out"))
+    world.hosts[0].read_mounts_again = lambda disks, pid: time_out(disks, pid)
 
     assert world.run().exit_code == 143
     assert "replicated partitions too" in world.ending.text

@@ -122,9 +122,19 @@ def test_resumed_roll_stops_at_the_same_broker_until_both_are_fixed(is_restored,
 
     assert world.run_cli().exit_code == ExitStatus.ENDED_EARLY
     assert_paged_for(world, 1)
-    assert ("unlike most brokers" in world.output) == (not is_restored)
+    assert ("unlike other brokers" in world.output) == (not is_restored)
     world.edit_while_stopped(LINES)
     assert world.run_cli().exit_code == 0
+
+
+def test_controller_without_an_authorizer_does_not_excuse_a_broker():
+    world = SettingsWorld(LINES, post_stop=UPGRADE)
+    world.edit({AUTHORIZER: None}, [1, *CONTROLLERS])
+    world.restart_by_hand(1)
+    world.is_edited = False
+
+    assert world.run_cli("--roles=all").exit_code == ExitStatus.ENDED_EARLY
+    assert_paged_for(world, 1)
 
 
 def test_change_that_most_brokers_have_is_undone_by_a_run_with_a_command():
