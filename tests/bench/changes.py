@@ -53,7 +53,7 @@ class FakeHost:
     def __init__(self, node_id):
         self._node_id = node_id
 
-    def preflight(self, _jvm):
+    def preflight(self, _jvm, _dirs):
         time.sleep(HOST_PREFLIGHT_S)
         process = HostProcess(
             Presence.PRESENT, Jvm(start_ms=self._node_id, uptime_ms=1000, pid=self._node_id)

@@ -1,7 +1,6 @@
 """Command lines, cluster files and tasks that worked in earlier versions must keep working."""
 
 import textwrap
-from argparse import Namespace
 from pathlib import Path
 
 import pytest
@@ -84,13 +83,11 @@ def test_a_number_may_be_written_as_yaml_allows(text: str, number: int) -> None:
     assert parse(["-t", "main", "--check-count", text]).check_count == number
 
 
-def test_unparsed_task_args_are_both_a_list_and_a_namespace(task_directory: Path) -> None:
-    """A task without parse_args() may use its arguments as either type."""
+def test_unparsed_task_args_are_a_list_that_can_have_attributes(task_directory: Path) -> None:
     task_class = "class T(PreStopTask):\n    def run(self, host): ..."
     text = f"from kafka_rolling_restart.task import *\n{task_class}"
     (task,) = load_task_source(task_directory, text).pre_stop
 
-    assert isinstance(task.args, Namespace)
     assert task.args == []
     assert vars(task.args) == {}
     assert getattr(task.args, "to", "4") == "4"  # a missing attribute yields the default

@@ -31,7 +31,7 @@ SHORT_RUN = ("--check-count=2", "--check-interval=6", "--unhealthy-time-limit=60
 def warn_in_plan(world, code):
     for host, readiness in zip(world.hosts, world.preflight_results, strict=True):
         with_warning = replace(readiness, warnings=(Problem("under /tmp", code=code),))
-        host.preflight = lambda _jvm, with_warning=with_warning: with_warning
+        host.preflight = lambda _jvm, _dirs, with_warning=with_warning: with_warning
 
 
 def assert_first_broker_is_left_stopped(world):
@@ -315,7 +315,7 @@ def test_warning_about_one_broker_does_not_excuse_the_loss_of_another():
     world = single_replica_cluster(offset_after_restart=0)
     warning = Problem("under /tmp", code="reboot-loses-data")
     readiness = replace(world.preflight_results[1], warnings=(warning,))
-    world.hosts[1].preflight = lambda _jvm: readiness
+    world.hosts[1].preflight = lambda _jvm, _dirs: readiness
 
     assert_first_broker_is_left_stopped(world)
 

@@ -279,7 +279,7 @@ def test_slow_host_is_reported_every_30_s_instead_of_every_5_s():
     world.registry.lock_problem = lambda: None
     check_host = world.host.preflight
 
-    def check_slowly(jvm):
+    def check_slowly(jvm, _dirs):
         world.clock.sleep(70.0)
         return check_host(jvm)
 
@@ -330,7 +330,9 @@ def test_another_listener_is_suggested_for_an_unreachable_host(code, other_liste
     world.registry.lock_problem = lambda: None
     roll = world.make_roll()
     roll.brokers = {1: replace(roll.brokers[1], other_listeners=other_listeners)}
-    roll.hosts[1].preflight = lambda _jvm: Readiness(problems=(Problem("failed", code=code),))
+    roll.hosts[1].preflight = lambda _jvm, _dirs: Readiness(
+        problems=(Problem("failed", code=code),)
+    )
 
     with pytest.raises(Refused, match=f"{ending}$"):
         preflight(roll, controller=1, commands=lambda _node: ("stop", "start"))

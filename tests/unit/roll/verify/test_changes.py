@@ -259,7 +259,7 @@ def test_setting_is_not_reported_as_dropped_if_the_version_stays():
     world = FileWorld(running={name: "5"}, in_file={})
     for host, readiness in zip(world.hosts, world.preflight_results, strict=True):
         result = replace(readiness, settings=NextSettings(unknown=frozenset({name})))
-        host.preflight = lambda _jvm, result=result: result
+        host.preflight = lambda _jvm, _dirs, result=result: result
 
     assert world.make_roll().progress.records[0].changes == ()
 
@@ -370,7 +370,7 @@ def test_installed_kafka_is_shown_if_it_is_not_the_running_one(
             process=replace(readiness.process, **process_fields),
             settings=NextSettings(version="4.1.0-ccs"),
         )
-        host.preflight = lambda _jvm, result=result: result
+        host.preflight = lambda _jvm, _dirs, result=result: result
     changes = world.make_roll().progress.records[0].changes
 
     assert [change.old for change in changes] == expected_old_versions
