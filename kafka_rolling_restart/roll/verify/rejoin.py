@@ -129,7 +129,7 @@ class RejoinCheck:
                 loss := find_missing_after_start(self._roll, self._node)
             ):
                 finding = failure.finding or str(failure)  # without the advice to start it
-                self._roll.report.warn(finding, self._roll.label(self._node), code=failure.code)
+                self._roll.report.warn(finding, code=failure.code)
                 leave_stopped(self._roll, self._node, loss)
                 self.raise_if_left_stopped()
 
