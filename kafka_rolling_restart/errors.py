@@ -147,6 +147,10 @@ class RegistryDenied(RegistryUnavailable):
     is_permanent = True
 
 
+class SettingsDenied(RegistryDenied):
+    """A broker's authorizer has denied the request for its settings."""
+
+
 class NoListener(RegistryUnavailable):
     """A request needs a listener of a broker, which has none that this run can use."""
 

@@ -12,13 +12,15 @@
    4. run the post-stop tasks; leave a broker stopped if they have made its start lose data;
    5. start each broker, and wait until it is back; check what has changed, and stop it again if
       it loses data (what it does not report yet is requested again during the next step);
-      stop the run if it has lost a line that enforces ACLs, client certificates or min ISR;
+      stop the run if it has lost dynamic settings, or a line that enforces ACLs, client
+      certificates or min ISR;
    6. once it is in sync, elect preferred leaders (--elect-preferred-leaders); wait until the
       cluster is healthy, and run the post-start tasks;
    7. pause (--pause), or prompt again (--canary).
 6. Wait until the cluster is healthy. Report.
 
-After each wait for health, the run stops if a node that it restarted has crashed since.
+After each wait for health, the run stops if a node that it restarted has crashed since. A node that
+an earlier run saw lose such settings goes first, and no other follows until it has them back.
 
 --health has its own runbook, in ``cli/health.py``.
 """
@@ -66,6 +68,7 @@ from kafka_rolling_restart.roll.preflight.preflight import (
 )
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.trouble import clients, crashes, left_down, replication
+from kafka_rolling_restart.roll.verify import recorded_settings
 from kafka_rolling_restart.roll.verify.certificates import require_valid_certificates
 from kafka_rolling_restart.roll.verify.protections import (
     check_started_controllers,
@@ -232,7 +235,7 @@ def run_with_lock(setup: Setup, roll: Roll) -> Outcome:
 def _warn_about_full_marker(roll: Roll, left_out: Sequence[Broker]) -> None:
     text = marker.describe_overflow(left_out)
     # A very large batch overflows the marker even if all goes well, and cron should not mail that.
-    is_urgent = bool(roll.marker.losses or roll.marker.lockouts)
+    is_urgent = bool(roll.marker.losses or roll.marker.lockouts or roll.marker.lost_settings)
     key = f"{text} {is_urgent}"
     roll.warn_once(text, code="earlier-run-was-killed", key=key, is_urgent=is_urgent)
 
@@ -309,9 +312,10 @@ def _restart_plan(roll: Roll) -> None:
 
 
 def _restart_batches(roll: Roll) -> None:
+    recorded_settings.require_repaired(roll)
     wait_for_health(roll)
     # 5. Each batch of the plan.
-    while batch := lockouts.next_batch(roll):
+    while batch := recorded_settings.next_batch(roll) or lockouts.next_batch(roll):
         done_before = len(roll.done)
         restart_batch(roll, batch)
         require_valid_certificates(roll, batch)
@@ -320,6 +324,7 @@ def _restart_batches(roll: Roll) -> None:
         require_protections(roll)
         wait_after_restart(roll, batch)
         require_protections(roll)  # a broker may have reported its settings only during the wait
+        recorded_settings.require_repaired(roll)
         run_post_start_tasks(roll, batch)
         if len(roll.done) > done_before:
             lockouts.wait_until_ended(roll)

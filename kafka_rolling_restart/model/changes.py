@@ -42,6 +42,8 @@ class Unreadable:
     reason: str
     is_permanent: bool
     """Whether another request would fail too, as it does without an ACL."""
+    has_authorizer: bool = False
+    """Whether the broker has denied the request, which shows that it runs with an authorizer."""
 
 
 class Status(Enum):
@@ -77,14 +79,13 @@ class Change:
 
 @dataclass(frozen=True)
 class LostLine:
-    """A line that is gone from the properties file, or a dynamic setting that a start discards,
-    with the result that data is lost. The recovery marker does not keep the harm and the setting
-    of a topic."""
+    """A line that is gone from the properties file, or a dynamic setting that a start discards. The
+    recovery marker does not keep the harm and the setting of a topic."""
 
     line: str
-    substitute: str
+    substitute: str = ""
     """The line of the file that applies instead; empty if Kafka's default does."""
-    intended: str
+    intended: str = ""
     """The line with which an operator gets the same result on purpose."""
     harm: str = ""
     """What applies instead, and what that does."""

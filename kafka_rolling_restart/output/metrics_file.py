@@ -76,7 +76,7 @@ class MetricsFile(LiveFile):
         return super().follow(item)
 
     def _forget_earlier_incidents(self, progress: Progress) -> None:
-        if not progress.awaits_clients:  # no health check shows a lockout
+        if not progress.awaits_clients and not progress.awaits_repair:  # no health check shows it
             self._earlier_incidents = 0.0
 
     def _record_outcome(self, outcome: Outcome) -> None:

@@ -1,6 +1,6 @@
 """The recovery marker, which lists the nodes that a run is restarting. If the run is killed, the
 next run reports these nodes. It also lists the brokers that clients have not come back to, and
-those that have lost a line of their properties file, or their data.
+the nodes that have lost a line of their properties file, dynamic settings, or their data.
 
 The marker is stored next to the lock. A restart waits only a few seconds to write it, and never
 fails because of that. Anyone with write permission there can write anything, so no command is taken
@@ -21,11 +21,15 @@ from kafka_rolling_restart.model.changes import ANY_PARTITION, DataLoss, LossKin
 from kafka_rolling_restart.model.mounts import LateDisks
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.registry.base import Registry
+from kafka_rolling_restart.rules.discards import RejectedCount
 from kafka_rolling_restart.rules.hazards import describe_topics_at_risk
+from kafka_rolling_restart.rules.protections import LostSettings
+from kafka_rolling_restart.rules.settings import LISTENER_PREFIX
 
 LOG = logging.getLogger(__name__)
 MAX_MARKER_CHARS = 4000  # a KRaft cluster keeps 4,096
 MAX_LOCKOUT_NAMES = 5
+MAX_DYNAMIC_SETTINGS = 4
 MAX_SHORT_LINE_CHARS = 60
 # Version 1.5.0 stored this in place of a long list, even if it had not printed the list.
 UNLISTED_TOPICS = "the topics that the earlier run listed in its output"
@@ -55,6 +59,16 @@ class RecordedLoss:
 
 
 @dataclass(frozen=True)
+class RecordedSettings:
+    """A node that has lost a protecting line or dynamic settings without anybody's consent."""
+
+    node: Broker
+    at: datetime
+    by: str
+    lost: LostSettings
+
+
+@dataclass(frozen=True)
 class Lockout:
     """Steady client traffic that stopped when a restarted broker took over its partitions."""
 
@@ -75,7 +89,7 @@ class Lockout:
         )
 
 
-Entry = UnfinishedRestart | Lockout | RecordedLoss
+Entry = UnfinishedRestart | Lockout | RecordedLoss | RecordedSettings
 
 
 class RecoveryMarker:
@@ -94,17 +108,19 @@ class RecoveryMarker:
         lockouts: Sequence[Lockout] = (),
         losses: Sequence[RecordedLoss] = (),
         on_overflow: Callable[[Sequence[Broker]], None] = lambda _nodes: None,
+        lost_settings: Collection[RecordedSettings] = (),
     ) -> None:
         self.unfinished = tuple(unfinished)
         self.lockouts = tuple(lockouts)
         # For each lockout that this run has added: the record of an earlier run that it replaced.
         self._replaced_lockouts: dict[int, Lockout | None] = {}
         self._losses = {record.node.id: record for record in losses}
+        self._lost_settings = {record.node.id: record for record in lost_settings}
         self._write = write
         self._by = by
         self._on_overflow = on_overflow
         # None if unknown, after a failed write
-        self._written: str | None = text_of(unfinished, lockouts, losses)
+        self._written: str | None = self._text
 
     def written_by(
         self,
@@ -113,7 +129,15 @@ class RecoveryMarker:
         on_overflow: Callable[[Sequence[Broker]], None],
     ) -> "RecoveryMarker":
         by = "{user} on {host}, pid {pid}".format(**holder)
-        return RecoveryMarker(self.unfinished, write, by, self.lockouts, self.losses, on_overflow)
+        return RecoveryMarker(
+            self.unfinished,
+            write,
+            by,
+            self.lockouts,
+            self.losses,
+            on_overflow,
+            self.lost_settings.values(),
+        )
 
     @property
     def is_stored(self) -> bool:
@@ -123,6 +147,11 @@ class RecoveryMarker:
     @property
     def losses(self) -> tuple[RecordedLoss, ...]:
         return tuple(self._losses.values())
+
+    @property
+    def lost_settings(self) -> Mapping[int, RecordedSettings]:
+        """A copy of those records, by node id."""
+        return dict(self._lost_settings)
 
     @property
     def nodes(self) -> list[Broker]:
@@ -147,6 +176,25 @@ class RecoveryMarker:
     def remove_loss(self, node_id: int) -> None:
         """Never raises."""
         del self._losses[node_id]
+        self.store()
+
+    def add_lost_settings(self, node: Broker, lost: LostSettings) -> None:
+        """Add to the record of a node. Never raises."""
+        if earlier := self._lost_settings.get(node.id):
+            lines = (*lost.lines, *earlier.lost.without(lost.names).lines)
+            lost = LostSettings(lines, lost.counts or earlier.lost.counts)
+        at = datetime.now().astimezone()
+        self._lost_settings[node.id] = RecordedSettings(node, at, self._by, lost)
+        self.store()
+
+    def update_lost_settings(self, node_id: int, lost: LostSettings) -> None:
+        """Replace what a record lists with what the node still lacks. Never raises."""
+        self._lost_settings[node_id] = replace(self._lost_settings[node_id], lost=lost)
+        self.store()
+
+    def remove_lost_settings(self, node_id: int) -> None:
+        """Never raises."""
+        del self._lost_settings[node_id]
         self.store()
 
     def add_lockout(self, node: Broker, stall: Stall) -> None:
@@ -198,10 +246,11 @@ class RecoveryMarker:
 
     @property
     def _text(self) -> str:
-        return text_of(self.unfinished, self.lockouts, self.losses)
+        return text_of(self.unfinished, self.lockouts, self.losses, self.lost_settings.values())
 
     def _report_overflow(self, text: str) -> None:
         entries: list[Entry] = [*self.losses, *self.unfinished, *self.lockouts]
+        entries += self.lost_settings.values()
         kept_ids = {item["id"] for item in json.loads(text or "[]")}
         left_out = {entry.node.id: entry.node for entry in entries if entry.node.id not in kept_ids}
         if left_out:
@@ -212,13 +261,15 @@ def text_of(
     unfinished: Sequence[UnfinishedRestart],
     lockouts: Sequence[Lockout] = (),
     losses: Sequence[RecordedLoss] = (),
+    lost_settings: Collection[RecordedSettings] = (),
 ) -> str:
     """Return the text of a marker with these entries, or "" if there are none. If the text would
     be too long, names of the lockouts are left out first, then details of the losses, and then the
     last entries.
 
     A lockout is an entry with the additional key ``stalled``, and a loss has ``loses_data`` and
-    ``lost``. Earlier versions read what they do not know as an unfinished restart.
+    ``lost``. Lost settings have ``runs_without``. Earlier versions read what they do not know as an
+    unfinished restart, and advise a start. So a node with a loss has only one entry for both.
     """
     # the message about an unfinished restart advises a start
     unsafe_ids = {record.node.id for record in losses}
@@ -226,7 +277,7 @@ def text_of(
     reductions = (_complete, _without_directories, _without_topics, _minimal)
     for reduce, samples in product(reductions, _ever_smaller(lockouts)):
         reduced = [replace(record, loss=reduce(record.loss)) for record in losses]
-        entries = [*_loss_entries(reduced), *restarts, *map(_lockout_entry, samples)]
+        entries = [*_loss_entries(reduced, lost_settings), *restarts, *map(_lockout_entry, samples)]
         if len(json.dumps(entries)) <= MAX_MARKER_CHARS:
             break
     while len(text := json.dumps(entries)) > MAX_MARKER_CHARS:
@@ -276,15 +327,48 @@ def _minimal(loss: DataLoss) -> DataLoss:
     return _without_topics(_without_directories(loss))
 
 
-def _loss_entries(losses: Sequence[RecordedLoss]) -> list[dict[str, object]]:
-    entries = []
-    all_fields = [_loss_fields(record.loss) for record in losses]
-    for place, (record, fields) in enumerate(zip(losses, all_fields, strict=True)):
-        # To let a whole rack fit, an entry refers to an earlier one that has the same fields.
-        first = all_fields.index(fields)
-        lost = fields if first == place else first
-        entries.append(_entry(record) | {"loses_data": True, "lost": lost})
+def _loss_entries(
+    losses: Sequence[RecordedLoss], lost_settings: Collection[RecordedSettings]
+) -> list[dict[str, object]]:
+    by_id = {
+        record.node.id: _entry(record) | {"loses_data": True, "lost": _loss_fields(record.loss)}
+        for record in losses
+    }
+    for record in lost_settings:
+        entry = by_id.setdefault(record.node.id, _entry(record))
+        entry["runs_without"] = _settings_fields(record.lost)
+    entries = list(by_id.values())
+    # To let a whole rack fit, an entry refers to an earlier one that has the same fields.
+    for key in ("lost", "runs_without"):
+        all_fields = [entry.get(key) for entry in entries]
+        for place, fields in enumerate(all_fields):
+            if fields and (first := all_fields.index(fields)) != place:
+                entries[place][key] = first
     return entries
+
+
+def _settings_fields(lost: LostSettings) -> dict[str, object]:
+    """Keep a sample of the dynamic settings, and only values that are numbers. Those of listeners
+    come first, because the broker no longer lists them."""
+    dynamic = sorted(lost.dynamic, key=lambda item: not LISTENER_PREFIX.match(item.name))
+    return {
+        "lines": [(item.line, item.intended) for item in lost.static],
+        "dynamic": [
+            item.line if item.line.partition("=")[2].isdecimal() else item.name
+            for item in dynamic[:MAX_DYNAMIC_SETTINGS]
+        ],
+        "counts": [(count.name, count.dynamic, count.at_start) for count in lost.counts],
+    }
+
+
+def _parse_settings(fields: Mapping[str, Any]) -> LostSettings:
+    static = [LostLine(str(line), intended=str(intended)) for line, intended in fields["lines"]]
+    dynamic = [LostLine(str(line), is_dynamic=True) for line in fields["dynamic"]]
+    counts = [
+        RejectedCount(str(name), int(count), int(at_start))
+        for name, count, at_start in fields["counts"]
+    ]
+    return LostSettings((*static, *dynamic), tuple(counts))
 
 
 def _loss_fields(loss: DataLoss) -> dict[str, object]:
@@ -354,24 +438,31 @@ def read(text: str) -> list[Entry]:
     """Parse the text that `text_of` returns. Any other text yields nothing."""
     try:
         items = json.loads(text)
-        return [_parse_entry(item, items) for item in items]
+        return [entry for item in items for entry in _parse_entries(item, items)]
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError, OverflowError):
         return []
 
 
-def _parse_entry(item: Mapping[str, Any], items: Sequence[Mapping[str, Any]]) -> Entry:
+def _parse_entries(item: Mapping[str, Any], items: Sequence[Mapping[str, Any]]) -> list[Entry]:
     node = parse_node(item)
     at = datetime.fromisoformat(item["at"]).astimezone()
+    by = str(item["by"])
+
+    def fields_of(key: str) -> Any:
+        fields = item.get(key, {})
+        return items[fields][key] if isinstance(fields, int) else fields
+
+    entries: list[Entry] = []
     if "loses_data" in item:
-        lost = item.get("lost", {})
-        fields = items[lost]["lost"] if isinstance(lost, int) else lost
-        return RecordedLoss(node, at, str(item["by"]), _parse_loss(fields))
-    if "stalled" not in item:
-        return UnfinishedRestart(node, at, str(item["by"]))
-    topics = tuple(map(str, item["stalled"]["topics"]))
-    groups = tuple(map(str, item["stalled"]["groups"]))
-    rates = tuple(map(float, item["stalled"].get("rates", ())))
-    return Lockout(node, at, str(item["by"]), topics, groups, rates)
+        entries.append(RecordedLoss(node, at, by, _parse_loss(fields_of("lost"))))
+    if "runs_without" in item:
+        entries.append(RecordedSettings(node, at, by, _parse_settings(fields_of("runs_without"))))
+    if "stalled" in item:
+        topics = tuple(map(str, item["stalled"]["topics"]))
+        groups = tuple(map(str, item["stalled"]["groups"]))
+        rates = tuple(map(float, item["stalled"].get("rates", ())))
+        entries.append(Lockout(node, at, by, topics, groups, rates))
+    return entries or [UnfinishedRestart(node, at, by)]
 
 
 def load(registry: Registry, is_free: bool = False) -> RecoveryMarker:
@@ -384,12 +475,13 @@ def load(registry: Registry, is_free: bool = False) -> RecoveryMarker:
     entries = read(registry.read_marker())
     lockouts = [entry for entry in entries if isinstance(entry, Lockout)]
     losses = [entry for entry in entries if isinstance(entry, RecordedLoss)]
+    settings = [entry for entry in entries if isinstance(entry, RecordedSettings)]
     unfinished = [entry for entry in entries if isinstance(entry, UnfinishedRestart)]
     if not unfinished or (not is_free and registry.lock_holder()):
-        return RecoveryMarker(lockouts=lockouts, losses=losses)
+        return RecoveryMarker(lockouts=lockouts, losses=losses, lost_settings=settings)
     members = registry.observe([restart.node.id for restart in unfinished])
     unfinished = [replace(item, is_back=members[item.node.id].is_present) for item in unfinished]
-    return RecoveryMarker(unfinished, lockouts=lockouts, losses=losses)
+    return RecoveryMarker(unfinished, lockouts=lockouts, losses=losses, lost_settings=settings)
 
 
 def describe_back(unfinished: Iterable[UnfinishedRestart]) -> list[str]:

@@ -5,7 +5,7 @@ from functools import partial
 from typing import TypeVar
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.errors import RegistryUnavailable, SettingsDenied
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
 from kafka_rolling_restart.registry.base import Registry
@@ -67,5 +67,5 @@ def _read(clock: Clock, request: Callable[[], V], attempts: int = ATTEMPTS) -> V
         except RegistryUnavailable as error:
             failures += 1
             if error.is_permanent or failures == attempts:
-                return Unreadable(str(error), error.is_permanent)
+                return Unreadable(str(error), error.is_permanent, isinstance(error, SettingsDenied))
         clock.sleep(RETRY_S)

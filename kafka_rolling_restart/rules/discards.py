@@ -2,8 +2,9 @@
 
 Kafka accepts a dynamic thread count only between half and twice the current one, so operators
 raise it in steps. A KRaft broker applies that rule at its start too, to the count in its file. If
-that fails, it discards all its dynamic settings, and joins the cluster (KAFKA-20890). It still
-lists them, and only their values in effect show the loss.
+that fails, it discards all its dynamic settings, and joins the cluster (KAFKA-20890). So does any
+other setting that it rejects. It no longer lists those of a listener, and still lists the others,
+so that only their values in effect show the loss.
 """
 
 import re
@@ -15,7 +16,8 @@ from kafka_rolling_restart.model.changes import DynamicSetting, LostLine, Runnin
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.rules.changes import as_read_at_start, is_same_value
 from kafka_rolling_restart.rules.hazards import HAZARDS, describe_harm, describe_lost_line
-from kafka_rolling_restart.rules.settings import ROLES, in_effect
+from kafka_rolling_restart.rules.listeners import is_listener_gone
+from kafka_rolling_restart.rules.settings import LISTENER_PREFIX, ROLES, in_effect
 
 THREAD_COUNTS = (
     "background.threads",
@@ -24,6 +26,10 @@ THREAD_COUNTS = (
     "num.network.threads",
     "num.recovery.threads.per.data.dir",
     "num.replica.fetchers",
+    "remote.log.manager.copier.thread.pool.size",
+    "remote.log.manager.expiration.thread.pool.size",
+    "remote.log.manager.follower.thread.pool.size",
+    "remote.log.reader.threads",
 )
 # Apache Kafka before 4.1, and the same releases of Confluent Platform, which are those before 8.1.
 # Later ones keep the settings if the broker's last metadata snapshot has them.
@@ -34,6 +40,7 @@ class RejectedCount(NamedTuple):
     name: str
     dynamic: int
     at_start: int  # from the file, or Kafka's default
+    is_edited: bool = False  # the file has had that count only since the broker started
 
     @property
     def line(self) -> str:
@@ -48,9 +55,9 @@ class Discard:
     counts: tuple[RejectedCount, ...] = ()
     """The cause, if it is known."""
 
-    @property
-    def lines_to_write(self) -> tuple[str, ...]:
-        return tuple(count.line for count in self.counts)
+
+def is_thread_count(name: str) -> bool:
+    return LISTENER_PREFIX.sub("", name) in THREAD_COUNTS
 
 
 def find_possible_discard(running: RunningSettings, upcoming: NextSettings) -> Discard:
@@ -67,9 +74,20 @@ def find_certain_discard(running: RunningSettings, upcoming: NextSettings) -> Di
 
 
 def find_actual_discard(now: RunningSettings, before: RunningSettings | None = None) -> Discard:
-    """Return what a running broker does not apply, except what it did not apply ``before``."""
-    known = before.discarded if before else {}
-    settings = {name: setting for name, setting in now.discarded.items() if name not in known}
+    """Return what a running broker does not apply, except what it did not apply ``before``.
+
+    Of the settings that it no longer lists, only those of its listeners are discarded: throttles
+    are removed during rolls, and Kafka 4 drops old names."""
+    before = before or RunningSettings({})
+    unlisted = {
+        name: setting
+        for name, setting in before.overridden_by.items()
+        if LISTENER_PREFIX.match(name)
+        and name not in now.overridden_by
+        and not is_listener_gone(name, now)
+    }
+    now = replace(now, discarded={**unlisted, **now.discarded})
+    settings = {name: item for name, item in now.discarded.items() if name not in before.discarded}
     if not settings:
         return Discard()
     return Discard(settings, _find_rejected_counts(now, as_read_at_start(now, None)))
@@ -78,22 +96,24 @@ def find_actual_discard(now: RunningSettings, before: RunningSettings | None = N
 def _find_rejected_counts(
     running: RunningSettings, upcoming: NextSettings
 ) -> tuple[RejectedCount, ...]:
-    _, new = in_effect(running, upcoming)
+    old, new = in_effect(running, upcoming)
     if not new(ROLES):
         return ()
     listed = {**running.overridden_by, **running.discarded}
     counts = []
-    for name in THREAD_COUNTS:
-        dynamic = (listed[name].value or "").strip() if name in listed else ""
-        if dynamic.isdecimal() and new(name).isdecimal():
-            count = RejectedCount(name, int(dynamic), int(new(name)))
+    for name in sorted(filter(is_thread_count, listed)):
+        dynamic = (listed[name].value or "").strip()
+        in_file = name if new(name) else LISTENER_PREFIX.sub("", name)
+        if dynamic.isdecimal() and new(in_file).isdecimal() and not is_listener_gone(name, running):
+            is_edited = in_file in upcoming.values and new(in_file) != old(in_file)
+            count = RejectedCount(name, int(dynamic), int(new(in_file)), is_edited)
             if not count.at_start // 2 <= count.dynamic <= count.at_start * 2:
                 counts.append(count)
     return tuple(counts)
 
 
 def has_dynamic_count(running: RunningSettings) -> bool:
-    return any(name in running.overridden_by or name in running.discarded for name in THREAD_COUNTS)
+    return any(map(is_thread_count, [*running.overridden_by, *running.discarded]))
 
 
 def without_lost_overrides(running: RunningSettings, upcoming: NextSettings) -> RunningSettings:
@@ -153,14 +173,15 @@ def is_still_discarded(lost: LostLine, running: RunningSettings) -> bool:
 
 def find_fallbacks(
     running: RunningSettings, upcoming: NextSettings, discard: Discard
-) -> dict[str, str]:
-    """Return the line of each discarded setting that gets another value, with its harm or ""."""
+) -> list[LostLine]:
+    """Return all discarded settings, beginning with those whose loss does a known harm."""
     before, upcoming = as_edit(running, upcoming, discard)
-    _, new = in_effect(before, upcoming)
-    fallbacks = {}
-    for name, setting in sorted(discard.settings.items()):
-        if setting.value is None:
-            fallbacks[name] = ""
-        elif not is_same_value(name, setting.value, new(name), upcoming):
-            fallbacks[f"{name}={setting.value.strip()}"] = describe_harm(name, before, upcoming)
-    return fallbacks
+    lines = [
+        LostLine(
+            line=name if setting.value is None else f"{name}={setting.value.strip()}",
+            harm=describe_harm(name, before, upcoming),
+            is_dynamic=True,
+        )
+        for name, setting in discard.settings.items()
+    ]
+    return sorted(lines, key=lambda lost: (not lost.harm, lost.line))

@@ -1,106 +1,128 @@
-"""The lost lines that switch off authorization, client certificates or min ISR. Pure functions.
+"""What a node must not lose without consent: the lines for authorization, client certificates and
+min ISR, and its dynamic settings. Pure functions.
 
 A line is lost if the file no longer has it. A line with any value is an edit, and so is intended.
 """
 
-from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 
-from kafka_rolling_restart.model.changes import LostLine, RunningSettings
+from kafka_rolling_restart.model.changes import (
+    DynamicSetting,
+    LostLine,
+    RunningSettings,
+    Unreadable,
+)
 from kafka_rolling_restart.model.next_settings import NextSettings
-from kafka_rolling_restart.rules.discards import Discard, as_edit
-from kafka_rolling_restart.rules.hazards import HAZARDS, Hazard
-from kafka_rolling_restart.rules.listeners import find_protocols, with_dynamic_listeners
+from kafka_rolling_restart.rules.changes import as_read_at_start
+from kafka_rolling_restart.rules.discards import (
+    Discard,
+    RejectedCount,
+    find_actual_discard,
+    find_fallbacks,
+)
+from kafka_rolling_restart.rules.hazards import describe_harm
 from kafka_rolling_restart.rules.settings import (
     AUTHORIZER,
     CLIENT_AUTH,
     LISTENER_PREFIX,
     MIN_ISR,
-    Lookup,
     find_override,
     in_effect,
 )
 
+PROTECTIONS = (AUTHORIZER, CLIENT_AUTH, MIN_ISR)
 CONTROLLER_AUTHORIZER = LostLine(
     line=AUTHORIZER,
-    substitute="",
     intended=f"{AUTHORIZER}=",
     harm="once that controller leads, ANY CLIENT CAN DELETE TOPICS",
 )
+# All that a denied request shows about the settings of a broker.
+ONLY_AUTHORIZER = RunningSettings({AUTHORIZER: "..."})
 
 
-def find_lost_protections(
-    running: RunningSettings, upcoming: NextSettings, discard: Discard
-) -> Iterator[LostLine]:
-    before, upcoming = as_edit(running, upcoming, discard)
-    old, new = (with_dynamic_listeners(lookup, before) for lookup in in_effect(before, upcoming))
-    names = [name for name in (AUTHORIZER, MIN_ISR) if _hazard_of(name).occurs(name, old, new)]
-    for name in (*names, *_find_client_auth_lines(old, new, before, upcoming)):
-        is_dynamic = name in discard.settings
-        is_gone = name in before.static and name not in upcoming.names
-        if (is_dynamic or is_gone) and not find_override(name, before):
-            yield LostLine(
-                line=f"{name}={old(name)}",
-                substitute="",
-                intended=f"{name}={'none' if name.endswith(CLIENT_AUTH) else new(name)}",
-                harm=_hazard_of(name).harm,
-                is_dynamic=is_dynamic,
-            )
+@dataclass(frozen=True)
+class LostSettings:
+    """The protecting lines and the dynamic settings that a node runs without, or would."""
+
+    lines: tuple[LostLine, ...] = ()
+    counts: tuple[RejectedCount, ...] = ()
+    """Why it discards the dynamic ones, if that is known."""
+
+    @property
+    def names(self) -> set[str]:
+        return {lost.name for lost in self.lines}
+
+    @property
+    def static(self) -> tuple[LostLine, ...]:
+        return tuple(lost for lost in self.lines if not lost.is_dynamic)
+
+    @property
+    def dynamic(self) -> tuple[LostLine, ...]:
+        return tuple(lost for lost in self.lines if lost.is_dynamic)
+
+    def without(self, names: set[str]) -> "LostSettings":
+        return replace(self, lines=tuple(lost for lost in self.lines if lost.name not in names))
 
 
-def _find_client_auth_lines(
-    old: Lookup, new: Lookup, running: RunningSettings, upcoming: NextSettings
-) -> list[str]:
-    """Return the lines without which a listener that keeps TLS no longer requires certificates."""
-    old_protocols = find_protocols(old)
-    names = set()
-    for listener, protocol in find_protocols(new).items():
-        own = f"listener.name.{listener.lower()}.{CLIENT_AUTH}"
-        if own in upcoming.names or find_override(own, running):
+def as_far_as_known(running: RunningSettings | Unreadable | None) -> RunningSettings | None:
+    if isinstance(running, Unreadable):
+        return ONLY_AUTHORIZER if running.has_authorizer else None
+    return running
+
+
+def find_lost_protections(running: RunningSettings, upcoming: NextSettings) -> Iterator[LostLine]:
+    old, new = in_effect(running, upcoming)
+    for name in sorted(running.static.keys() - upcoming.names):
+        if LISTENER_PREFIX.sub("", name) not in PROTECTIONS or find_override(name, running):
             continue
-        name = _requiring_line(own, old_protocols.get(listener, ""), old)
-        would_still_apply = name and _requiring_line(own, protocol, old)
-        if would_still_apply and not _requiring_line(own, protocol, new):
-            names.add(name)
-    return sorted(names)
+        if harm := describe_harm(name, running, upcoming):
+            intended = "none" if name.endswith(CLIENT_AUTH) else new(name)
+            yield LostLine(f"{name}={old(name)}", intended=f"{name}={intended}", harm=harm)
 
 
-def _requiring_line(own: str, protocol: str, lookup: Lookup) -> str:
-    """Return the name of the line that requires certificates on a listener, or "". The general line
-    applies to SSL, but not to SASL_SSL."""
-    name = CLIENT_AUTH if protocol == "SSL" and not lookup(own) else own
-    return name if protocol.endswith("SSL") and lookup(name).lower() == "required" else ""
+def find_added_protections(running: RunningSettings, upcoming: NextSettings) -> Iterator[LostLine]:
+    """Yield the lines that the next start adds, and that would be lost if they were deleted."""
+    restarted = replace(running, static=upcoming.values)
+    return find_lost_protections(restarted, as_read_at_start(running, upcoming))
 
 
-def _hazard_of(name: str) -> Hazard:
-    return next(hazard for hazard in HAZARDS if hazard.setting == LISTENER_PREFIX.sub("", name))
+def find_lost_settings(
+    running: RunningSettings, upcoming: NextSettings, discard: Discard
+) -> LostSettings:
+    lines = (*find_lost_protections(running, upcoming), *find_fallbacks(running, upcoming, discard))
+    return LostSettings(lines, discard.counts)
 
 
-def lacks(other: RunningSettings, lost: LostLine) -> bool:
-    """Return whether another broker already runs without that protection. A dynamic setting counts
-    even if it was discarded, because nobody has undone it."""
-    listed = {name: setting.value for name, setting in other.discarded.items()}
-    other = replace(other, static={**other.static, **other.dynamic, **listed})
-    in_other, _ = in_effect(other, NextSettings())
-    in_line = {lost.name: lost.line.partition("=")[2]}
-    return _hazard_of(lost.name).occurs(lost.name, lambda name: in_line.get(name, ""), in_other)
+def find_lost_at_start(
+    before: RunningSettings, now: RunningSettings, planned: NextSettings | None = None
+) -> LostSettings:
+    """Return what a restarted broker lacks, also of the lines that its ``planned`` file had."""
+    static = {**before.static, **(planned.values if planned else {})}
+    expected = replace(before, static=static, overridden_by=now.overridden_by)
+    discard = find_actual_discard(now, before)
+    return find_lost_settings(expected, as_read_at_start(now, planned), discard)
 
 
-def find_common_lines(brokers: Sequence[RunningSettings]) -> dict[str, str]:
-    """Return the protecting lines with which at least half of these brokers run."""
-    counts = Counter(
-        (name, value.strip())
-        for running in brokers
-        for name, value in running.static.items()
-        if value and LISTENER_PREFIX.sub("", name) in (AUTHORIZER, CLIENT_AUTH, MIN_ISR)
-    )
-    return dict(line for line, count in counts.items() if count >= len(brokers) / 2)
+def as_if_intact(running: RunningSettings, recorded: LostSettings) -> RunningSettings:
+    """Return the settings as if the broker had not lost what an earlier run has ``recorded``. The
+    record has only a sample of the dynamic settings, which stands for all of them."""
+    values = {lost.name: lost.line.partition("=")[2] or None for lost in recorded.lines}
+    static = {lost.name: values[lost.name] for lost in recorded.static}
+    running = replace(running, static={**static, **running.static})
+    if not recorded.dynamic:
+        return running
+    unlisted = {
+        lost.name: DynamicSetting(lost.name, values[lost.name], is_cluster_wide=False)
+        for lost in recorded.dynamic
+        if LISTENER_PREFIX.match(lost.name)
+    }
+    applied = {**unlisted, **running.discarded, **running.overridden_by}
+    return replace(running, overridden_by=applied, discarded={})
 
 
-def with_expected_lines(
-    running: RunningSettings, common: Mapping[str, str], file: NextSettings | None = None
-) -> RunningSettings:
-    """Return the settings as if the broker had also read the ``common`` lines that it lacks, and
-    those of its next ``file``. An earlier restart may have lost them."""
-    return replace(running, static={**common, **running.static, **(file.values if file else {})})
+def find_still_lost(recorded: LostSettings, running: RunningSettings | Unreadable) -> LostSettings:
+    """Return what is not known to be repaired."""
+    if isinstance(running, Unreadable):
+        return recorded.without({AUTHORIZER}) if running.has_authorizer else recorded
+    return find_lost_at_start(as_if_intact(running, recorded), running)

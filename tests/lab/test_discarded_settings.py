@@ -1,8 +1,17 @@
-"""No record may be lost to dynamic settings that a start discards (KAFKA-20890)."""
+"""A start that discards dynamic settings must lose no record, and stop the roll (KAFKA-20890)."""
 
+import shutil
 import time
 
-from tests.support.clusters.lab_edits import edit, set_dynamic
+import pytest
+
+from tests.support.clusters.lab_edits import (
+    edit,
+    follow_restart_steps,
+    run,
+    set_dynamic,
+    set_many_dynamic_settings,
+)
 from tests.support.clusters.old_records import (
     ARGUMENTS,
     LOSES_DATA,
@@ -12,12 +21,17 @@ from tests.support.clusters.old_records import (
     count_records_after_election,
     produce_old_records,
 )
+from tests.support.clusters.reports import AS_JSON, report_of
 
 from .command import ExitCode
 from .daemon import wait_for
+from .kafka_tools import run_kafka_tool
 from .kraft import KraftLab
 
 FETCHERS = "num.replica.fetchers"
+BROKEN = "configuration-broken"
+KEY_STORE = "listener.name.sasl_ssl.ssl.keystore.location"
+THROTTLE = "leader.replication.throttled.rate"
 THIRTY_DAYS = {"log.retention.ms": "2592000000"}
 
 
@@ -86,6 +100,85 @@ def test_roll_finishes_on_kafka_4_1_if_a_snapshot_has_the_settings(boot):
     print(result.output)
     assert result.exit_code == 0
     assert "may DISCARD" in result.stderr
-    assert "has DISCARDED" not in result.stderr
+    assert "WITHOUT" not in result.stderr
     time.sleep(RETENTION_WAIT_S / 2)
     assert count_records_after_election(lab) == RECORDS
+
+
+def test_discard_that_deletes_no_record_holds_later_runs_until_its_steps_are_followed(boot):
+    lab = boot(KraftLab, version="4.1", controllers=1)
+    set_dynamic(lab, {"message.max.bytes": "5000000", FETCHERS: "2"})
+    set_dynamic(lab, {FETCHERS: "4"})
+    pids = lab.pids()
+
+    report = report_of(run(lab, AS_JSON, ExitCode.ENDED_EARLY))
+    later = report_of(run(lab, f"{AS_JSON} --broker-ids 2,3", ExitCode.REFUSED))
+
+    assert report.incidents == later.incidents == [(BROKEN, [1])]
+    assert "message.max.bytes=5000000" in report.message
+    assert [node for node, pid in lab.pids().items() if pid != pids[node]] == [1]
+    fix = {f"Write {FETCHERS}=4 into": lambda: edit(lab.hosts, "", f"{FETCHERS}=4\n")}
+    follow_restart_steps(lab, report, fix)
+    assert "has been resolved" in run(lab, "--broker-ids 2").output
+
+
+def test_key_store_that_is_gone_stops_the_roll_and_the_log_names_it(boot):
+    lab = boot(KraftLab, version="3.9", controllers=1)
+    host = lab.hosts[0]
+    original = lab.authority.issue("renewed", host.address)
+    store = shutil.copy(original, host.directory / "dynamic.pem")
+    set_dynamic(lab, {KEY_STORE: store}, broker_id=1)
+    store.unlink()
+
+    report = report_of(run(lab, AS_JSON, ExitCode.ENDED_EARLY))
+    run(lab, "--broker-ids 2", ExitCode.REFUSED)
+
+    assert report.incidents == [(BROKEN, [1])]
+    assert KEY_STORE in report.message
+    assert str(store) in host.log.read_text().partition("could not be applied")[2][:1000]
+    follow_restart_steps(
+        lab, report, {"could not be applied": lambda: shutil.copy(original, store)}
+    )
+    assert "has been resolved" in run(lab, "--started-before 9d").output
+
+
+@pytest.mark.parametrize(
+    ("version", "name", "steps"),
+    [
+        ("3.9", "listener.name.plaintext.num.network.threads", ["4", "8"]),
+        ("4.1", "remote.log.reader.threads", ["20", "40"]),
+    ],
+)
+def test_count_of_a_listener_or_of_tiered_storage_is_foreseen(boot, version, name, steps):
+    lab = boot(KraftLab, version=version, controllers=1)
+    for count in steps:
+        set_dynamic(lab, {name: count}, broker_id=1)
+
+    result = lab.run(*ARGUMENTS, "--broker-ids=1", "--dry-run")
+
+    print(result.output)
+    assert f"Write {name}={steps[-1]} into" in result.stderr
+    edit(lab.hosts[:1], "", f"{name}={steps[-1]}\n")
+    assert run(lab, "--broker-ids 1 --quiet").output == ""
+
+
+@pytest.mark.parametrize("version", ["3.9", "4.4"])
+def test_sound_roll_with_many_dynamic_settings_has_no_warning(boot, tmp_path, version):
+    """The throttle is removed while the first broker is stopped."""
+    lab = boot(KraftLab, version=version, controllers=1)
+    set_many_dynamic_settings(lab)
+    set_dynamic(lab, {THROTTLE: "100000000"})
+    stopped, removed = tmp_path / "stopped", tmp_path / "removed"
+    command = f"touch {stopped}; until test -e {removed}; do sleep 1; done"
+
+    roll = lab.launch(*ARGUMENTS[:-1], "--while-stopped", command)
+    wait_for("the first stop", stopped.exists, 120)
+    run_kafka_tool(
+        lab,
+        f"kafka-configs.sh --bootstrap-server {lab.broker_list[1]} --alter --entity-type brokers "
+        f"--entity-default --delete-config {THROTTLE}",
+    )
+    removed.touch()
+    result = roll.finish(300)
+
+    assert (result.exit_code, result.code, result.stderr) == (0, "done", ""), result.output

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+from tests.support.clusters.lab_edits import set_dynamic, set_many_dynamic_settings
+
 from .base import TOPIC, BaseLab
 from .cache import on_labs
 from .command import CompletedRun
@@ -60,7 +62,10 @@ def test_kafka_3_3_with_kraft_is_rolled(kraft_lab: KraftLab) -> None:
 @on_labs("kraft_lab", {"combined": True, "version": "3.9"})
 def test_kafka_3_9_is_upgraded_to_4(kraft_lab: KraftLab, tmp_path: Path) -> None:
     """The --while-stopped command simulates a package upgrade. It replaces each broker's launch
-    script with one that runs Kafka 4.4. The tool must report the new version for all three."""
+    script with one that runs Kafka 4.4. The tool must report the new version for all three, and
+    take none of their dynamic settings for discarded."""
+    set_many_dynamic_settings(kraft_lab)
+    set_dynamic(kraft_lab, {"log.message.timestamp.difference.max.ms": "86400000"})  # not in 4
     old_jars = fetch_jars("3.9")
     new_jars = fetch_jars("4.4")
     for host in kraft_lab.hosts:
@@ -77,3 +82,4 @@ def test_kafka_3_9_is_upgraded_to_4(kraft_lab: KraftLab, tmp_path: Path) -> None
     result = assert_safe_roll(kraft_lab, "--roles", "all", "--while-stopped", upgrade)
 
     assert result.stdout.count("with Kafka 4.4.0 instead of 3.9.1") == 3, result.output
+    assert "WARNING" not in result.stderr

@@ -35,7 +35,9 @@ DATA_DIR = "/data"
 DEFINITIONS = b"""log.retention.hours INT 168
 log.cleanup.policy LIST delete
 min.insync.replicas INT 1
+num.network.threads INT 3
 num.replica.fetchers INT 1
+remote.log.reader.threads INT 10
 """
 BOOT_S = 15.0  # from the first login after a reboot to the end of the boot
 FOREIGN_NODE_STOP_S = 10.0  # how long a node of another cluster takes to stop

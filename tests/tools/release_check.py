@@ -65,7 +65,7 @@ lab/test_zookeeper_outages.py::test_upgrade_stops_at_the_first_broker_that_has_m
 lab/test_credentials.py::test_task_that_installs_such_a_certificate_stops_the_roll_at_the_first_controller
 """,
     "UNPROTECTED": """
-lab/test_lost_protections.py::test_authorizer_that_a_command_drops_stops_the_roll_and_the_steps_restore_it
+lab/test_lost_protections.py::test_authorizer_that_a_command_drops_holds_later_runs_and_the_steps_restore_it
 """,
     "CRASH": """
 systemd/test_crashes.py::test_crash_that_is_over_before_a_pause_ends_stops_the_roll

@@ -23,12 +23,12 @@ from kafka_rolling_restart.roll.ending.outcome import conclude
 from kafka_rolling_restart.roll.losses.loss_messages import data_loss_incident
 from kafka_rolling_restart.roll.trouble import crashes, replication
 from kafka_rolling_restart.roll.trouble.addresses import move_incident
+from kafka_rolling_restart.roll.trouble.lost_settings import protection_incident
 from kafka_rolling_restart.roll.trouble.offline import OFFLINE, find_offline_partitions
 from kafka_rolling_restart.roll.trouble.stall_messages import describe_isolation, describe_lockout
 from kafka_rolling_restart.roll.verify import open_checks
 from kafka_rolling_restart.roll.verify.certificates import INSTALL_VALID_CERTIFICATE
-from kafka_rolling_restart.roll.verify.protections import protection_incident
-from kafka_rolling_restart.rules.protections import CONTROLLER_AUTHORIZER
+from kafka_rolling_restart.rules.protections import CONTROLLER_AUTHORIZER, LostSettings
 from kafka_rolling_restart.rules.replication import describe_without_metadata
 from tests.simulation.cli_world import CliWorld
 from tests.support.effort import effort
@@ -110,7 +110,7 @@ VARIANTS = {
         )
     ),
     "unprotected": Variant(
-        lambda *args: protection_incident(*args, [CONTROLLER_AUTHORIZER], "Restore authorizer")
+        lambda *args: protection_incident(*args, LostSettings((CONTROLLER_AUTHORIZER,)))
     ),
     "crash": Variant(
         lambda *args: crashes._describe_crash(

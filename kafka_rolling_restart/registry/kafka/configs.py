@@ -1,11 +1,13 @@
 """Read the settings of a broker, and those of topics, with DescribeConfigs."""
 
+import re
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
 from kafka.protocol.admin import DescribeConfigsRequest
 
+from kafka_rolling_restart.errors import SettingsDenied
 from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
 from kafka_rolling_restart.registry.kafka.session import DENIED, Session, error_name
 
@@ -13,6 +15,8 @@ from kafka_rolling_restart.registry.kafka.session import DENIED, Session, error_
 TOPIC_RESOURCE, BROKER_RESOURCE = 2, 4
 OF_TOPIC, OF_BROKER, OF_CLUSTER, STATIC, DEFAULT = 1, 2, 3, 4, 5
 Resource = DescribeConfigsRequest.DescribeConfigsResource
+# Kafka 4.4 applies these, but within limits of its own.
+CLAMPED = re.compile(r"group\.\w+\.assignment\.interval\.ms")
 
 
 def read_broker(session: Session, broker_id: int) -> RunningSettings:
@@ -25,7 +29,8 @@ def read_broker(session: Session, broker_id: int) -> RunningSettings:
     (result,) = session.ask(request, lowest=1).results
     if error_name(result.error_code) == DENIED:
         acl = "--operation DescribeConfigs --cluster"
-        raise session.denied(session.missing_permission(DENIED, acl))
+        error = session.denied(session.missing_permission(DENIED, acl))
+        raise SettingsDenied(str(error), code=error.code)
     session.expect(result.error_code)
     static = {}
     defaults = {}
@@ -59,7 +64,7 @@ def _is_discarded(dynamic: DynamicSetting, in_effect: str | None) -> bool:
     """Kafka lists a dynamic setting as it was written, but the value in effect in its own spelling.
     So only numbers and the cleanup policy are compared. Of those, ``in_effect`` is None if the
     setting has no default."""
-    if dynamic.value is None:
+    if dynamic.value is None or CLAMPED.fullmatch(dynamic.name):
         return False
     if dynamic.name == "log.cleanup.policy":
         return _policies(dynamic.value) != _policies(in_effect or "")

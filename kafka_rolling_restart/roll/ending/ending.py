@@ -21,6 +21,7 @@ from kafka_rolling_restart.incident import (
     Incident,
     Kind,
     Place,
+    as_sentences,
     with_summaries,
 )
 from kafka_rolling_restart.model.broker import Broker, names
@@ -35,11 +36,10 @@ from kafka_rolling_restart.roll.losses.leave_stopped import store_losses
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA, data_loss_error
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.trouble import left_down, replication
-from kafka_rolling_restart.roll.trouble.stall_messages import (
-    STALLED,
-    with_fix_for_lockouts,
-)
-from kafka_rolling_restart.roll.verify import open_checks
+from kafka_rolling_restart.roll.trouble.lost_settings import NOT_RECORDED
+from kafka_rolling_restart.roll.trouble.recorded_fixes import with_recorded_fixes
+from kafka_rolling_restart.roll.trouble.stall_messages import STALLED
+from kafka_rolling_restart.roll.verify import open_checks, recorded_settings
 from kafka_rolling_restart.roll.verify.rejoin import RejoinCheck
 from kafka_rolling_restart.roll.waiting import lockouts
 from kafka_rolling_restart.rules.liveness import has_outlived_session, is_unreadable_member
@@ -70,7 +70,8 @@ def run_and_conclude(roll: Roll, work: Callable[[], None]) -> Outcome:
     incidents = _lasting_incidents(roll, ended_by)
     suspicions = _find_suspicions(roll, ended_by, final)
     outcome = conclude(ended_by, final, roll.hosts, roll.command_for, incidents, suspicions)
-    outcome = replace(outcome, incidents=with_fix_for_lockouts(outcome.incidents, roll.marker))
+    outcome = replace(outcome, incidents=with_recorded_fixes(outcome.incidents, roll.marker))
+    outcome = _with_stored_settings(roll, outcome)
     outcome = _with_resume_step(roll, final, outcome)
     with roll.surviving_bugs():
         _summarize(roll, final, outcome)
@@ -99,10 +100,24 @@ def _lasting_incidents(roll: Roll, ended_by: EndedBy) -> list[Incident]:
     incidents = list(roll.progress.incidents)
     if ended_by is not None:
         incidents = [*ended_by.incidents, *incidents, *left_down.find_after_failure(roll)]
+        incidents += recorded_settings.find_incidents(roll)
     return [
         replace(incident, steps=tuple(step for step in incident.steps if step != END_THIS_RUN))
         for incident in incidents
     ]
+
+
+def _with_stored_settings(roll: Roll, outcome: Outcome) -> Outcome:
+    """Make sure that later runs know of the settings that this run saw a node lose, or say that
+    they will not. The message about a loss of data already does."""
+    if roll.data_losses or all(
+        item.kind is not Kind.UNPROTECTED for item in roll.progress.incidents
+    ):
+        return outcome
+    store_losses(roll)
+    if roll.marker.is_stored:
+        return outcome
+    return replace(outcome, message=as_sentences(outcome.message, NOT_RECORDED))
 
 
 def _with_resume_step(roll: Roll, final: FinalState, outcome: Outcome) -> Outcome:

@@ -24,11 +24,12 @@ from kafka_rolling_restart.restart.stop import Stop
 from kafka_rolling_restart.roll.losses.loss_messages import (
     LOSES_DATA,
     data_loss_incident,
-    name_lines,
     why_left_stopped,
 )
 from kafka_rolling_restart.roll.make_restart import restart_of
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.trouble.lost_settings import name_lines
+from kafka_rolling_restart.roll.trouble.recorded_fixes import with_recorded_fixes
 
 RETRY_S = 5.0  # between two attempts to reach the host
 GUARD_UNCONFIRMED = "the guard on its host does not respond, and may start it"
@@ -96,7 +97,8 @@ def _ensure_stopped(roll: Roll, node: Broker, loss: DataLoss, is_running: bool) 
 
 
 def _open_incident(roll: Roll, node: Broker) -> None:
-    roll.set_incidents(f"loss on {node}", [data_loss_incident(roll, [node])])
+    incidents = with_recorded_fixes([data_loss_incident(roll, [node])], roll.marker)
+    roll.set_incidents(f"loss on {node}", incidents)
 
 
 def _keep_trying(roll: Roll, node: Broker, is_running: bool) -> str:

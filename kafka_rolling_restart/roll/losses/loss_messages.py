@@ -14,7 +14,7 @@ from kafka_rolling_restart.roll.losses.disk_steps import (
     require_mounts,
 )
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.rules.discards import Discard
+from kafka_rolling_restart.roll.trouble.lost_settings import FIND_CAUSE, NOT_RECORDED, write_lines
 from kafka_rolling_restart.rules.hazards import (
     DELETE_TIERED_TOPICS,
     LOG_DIRS,
@@ -62,34 +62,6 @@ def describe_replacement(signs: Signs, harms: Mapping[str, str]) -> str:
     return text
 
 
-def name_lines(lines: Sequence[LostLine]) -> str:
-    return " and ".join(
-        f"the dynamic `{lost.line}`" if lost.is_dynamic else f"`{lost.line}`" for lost in lines
-    )
-
-
-def describe_discard(lost: LostLine, discard: Discard) -> str:
-    return f"its start discards {name_lines([lost])}{why_discarded(discard)}"
-
-
-def why_discarded(discard: Discard) -> str:
-    """Return a clause to append."""
-    if not discard.counts:
-        return ', and its log has the reason near "could not be applied"'
-    causes = " and ".join(
-        f"the dynamic {count.line} is not within a factor of two of the {count.at_start} that the "
-        "broker starts with"
-        for count in discard.counts
-    )
-    return f", because {causes} (KAFKA-20890)"
-
-
-def write_lines(lines: Sequence[str]) -> str:
-    """Return the remedy for discarded settings."""
-    text = f"Write {' and '.join(lines)} into the properties file"
-    return f"{text} of every broker to which that dynamic setting applies"
-
-
 def change_dynamic(lines: Sequence[LostLine]) -> str:
     """Return the way to give up discarded settings on purpose. With eligible leader replicas, Kafka
     does not allow deleting the cluster-wide min ISR."""
@@ -106,6 +78,8 @@ def _restore(loss: DataLoss) -> str:
     if loss.kind is LossKind.LOST_LINES:
         sentences.append(_restore_file(loss))
     if discarded := [lost.line for lost in loss.lines if lost.is_dynamic]:
+        if not loss.thread_counts:
+            sentences.append(FIND_CAUSE)
         sentences.append(write_lines(loss.thread_counts or discarded))
     return ". ".join(sentences)
 
@@ -218,9 +192,7 @@ def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
             "Before you resume the roll, make your task or command keep the properties file"
         )
     if not roll.marker.is_stored:
-        sentences.append(
-            "This could not be recorded in the cluster, so disable any automatic retry"
-        )
+        sentences.append(NOT_RECORDED)
     sentences.append(way_past(losses[nodes[0]]))
     text = ". ".join(sentences)
     return BrokerDown(text, code=LOSES_DATA, node_ids=incident.broker_ids, incidents=[incident])

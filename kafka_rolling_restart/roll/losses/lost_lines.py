@@ -22,7 +22,6 @@ from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.changes import DataLoss, LossKind, RunningSettings, Unreadable
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.roll.losses import loss_messages
-from kafka_rolling_restart.roll.losses.leave_stopped import leave_stopped
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import (
@@ -30,6 +29,7 @@ from kafka_rolling_restart.roll.running_settings import (
     read_topic_settings,
     request_settings,
 )
+from kafka_rolling_restart.roll.trouble.lost_settings import describe_discard
 from kafka_rolling_restart.rules.changes import as_read_at_start
 from kafka_rolling_restart.rules.discards import (
     Discard,
@@ -86,7 +86,7 @@ def _find_loss(
                 continue
         lines.append(lost)
         if lost.is_dynamic:
-            sentences.append(f"{loss_messages.describe_discard(lost, discard)}. With {harm}")
+            sentences.append(f"{describe_discard([lost], discard.counts)}. With {harm}")
         else:
             sentences.append(f"`{lost.line}` is gone from its properties file. With {harm}")
     if not lines:
@@ -98,6 +98,7 @@ def _find_loss(
     if is_replaced:
         harms = find_other_harms(running, upcoming)
         sentences.append(loss_messages.describe_replacement(signs, harms))
+    counts = discard.counts if any(lost.is_dynamic for lost in lines) else ()
     return DataLoss(
         kind,
         lines=tuple(lines),
@@ -106,7 +107,7 @@ def _find_loss(
         path=upcoming.path,
         topics=" and ".join(dict.fromkeys(all_topics)),
         log_dirs=next_log_dirs(running, upcoming),
-        thread_counts=discard.lines_to_write if any(lost.is_dynamic for lost in lines) else (),
+        thread_counts=tuple(count.line for count in counts),
     )
 
 
@@ -138,7 +139,7 @@ def require_safe_stop(roll: Roll, node: Broker) -> None:
         return
     configuration = roll.hosts[node.id].last_configuration
     planned = roll.planned_settings.get(node.id)
-    if ROLES in running.static or (planned and planned.has(ROLES)):
+    if running.overridden_by or ROLES in running.static or (planned and planned.has(ROLES)):
         running = roll.running_settings[node.id] = _with_current_dynamic(roll, node, running)
     if configuration.settings is None:
         if planned is not None:
@@ -152,7 +153,8 @@ def require_safe_stop(roll: Roll, node: Broker) -> None:
 
 
 def _with_current_dynamic(roll: Roll, node: Broker, running: RunningSettings) -> RunningSettings:
-    """Operators raise a thread count during a roll, so that replicas catch up sooner."""
+    """Operators raise a thread count during a roll, so that replicas catch up sooner. A setting
+    that was deleted meanwhile must not look discarded either."""
     now = request_settings(roll.registry, roll.clock, node, attempts=1)
     if isinstance(now, Unreadable):
         return running
@@ -170,14 +172,11 @@ def _warn_unchecked(roll: Roll, node: Broker, reason: str) -> None:
 # After the stop
 
 
-def check_file(roll: Roll, node: Broker, running: RunningSettings) -> NextSettings | None:
-    """Leave a broker stopped if the file on its host loses data. Return the file's settings."""
+def read_file(roll: Roll, node: Broker) -> NextSettings | None:
+    """Return the settings of the file on the host of a stopped broker."""
     configuration = roll.hosts[node.id].read_stopped_configuration()
-    if configuration.settings is not None:
-        discard = find_certain_discard(running, configuration.settings)
-        if loss := _find_loss_after_stop(roll, node, running, configuration.settings, discard):
-            leave_stopped(roll, node, loss)
-    elif node.id in roll.planned_settings and configuration.why_unchecked:
+    is_unchecked = configuration.settings is None and configuration.why_unchecked
+    if is_unchecked and node.id in roll.planned_settings:
         text = (
             "its properties file could not be checked after its stop, so its settings are "
             f"compared only once it is back: {configuration.why_unchecked}"
@@ -186,6 +185,12 @@ def check_file(roll: Roll, node: Broker, running: RunningSettings) -> NextSettin
             text, roll.label(node), code="configuration-unchecked", key=f"file {node.id}"
         )
     return configuration.settings
+
+
+def find_loss_in_file(
+    roll: Roll, node: Broker, before: RunningSettings, file: NextSettings
+) -> DataLoss | None:
+    return _find_loss_after_stop(roll, node, before, file, find_certain_discard(before, file))
 
 
 def find_loss_after_start(

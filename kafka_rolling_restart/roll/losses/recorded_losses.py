@@ -24,7 +24,6 @@ from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.losses.loss_messages import (
     LOSES_DATA,
     SPREADS,
-    name_lines,
     recovery_steps,
     stop_step,
     way_past,
@@ -33,7 +32,8 @@ from kafka_rolling_restart.roll.losses.loss_messages import (
 )
 from kafka_rolling_restart.roll.marker import RecordedLoss, RecoveryMarker
 from kafka_rolling_restart.roll.running_settings import read_topic_settings, request_settings
-from kafka_rolling_restart.roll.trouble.stall_messages import with_fix_for_lockouts
+from kafka_rolling_restart.roll.trouble.lost_settings import name_lines
+from kafka_rolling_restart.roll.trouble.recorded_fixes import with_recorded_fixes
 from kafka_rolling_restart.rules.discards import is_still_discarded
 from kafka_rolling_restart.rules.hazards import TIERED_STORAGE, find_tiered_topics, is_still_lost
 
@@ -98,7 +98,7 @@ class RecordedLosses:
     def _find_lasting(self, record: RecordedLoss) -> _Lasting | None:
         node = record.node
         if not self.registry.observe([node.id])[node.id].is_present:
-            if self._is_removed(node):
+            if is_removed(self.registry, node):
                 return None
             return _Lasting(record, "is not in the cluster, and its start may LOSE DATA")
         if not record.loss.lines:
@@ -115,16 +115,6 @@ class RecordedLosses:
     def _may_have_tiered_topics(self) -> bool:
         own_settings = read_topic_settings(self.registry, self.clock)
         return isinstance(own_settings, Unreadable) or bool(find_tiered_topics(own_settings))
-
-    def _is_removed(self, node: Broker) -> bool:
-        """A broker that is only stopped still has replicas assigned to it."""
-        with suppress(RegistryUnavailable):
-            if placement := self.registry.placement():
-                partitions = [
-                    replicas for topic in placement.topics for replicas in topic.partitions
-                ]
-                return bool(partitions) and all(node.id not in item.assigned for item in partitions)
-        return False
 
     def _refusal(self, lasting: list[_Lasting], marker: RecoveryMarker) -> Refused:
         first, *others = lasting
@@ -151,8 +141,17 @@ class RecordedLosses:
         )
         ids = tuple(node.id for node in losses)
         incident = Incident(Kind.DATA_LOSS, LOSES_DATA, summary, ids, steps)
-        incidents = with_fix_for_lockouts([incident], marker)
+        incidents = with_recorded_fixes([incident], marker)
         return Refused(". ".join(sentences), code=LOSES_DATA, incidents=incidents)
+
+
+def is_removed(registry: Registry, node: Broker) -> bool:
+    """Judge a broker that is not in the cluster. One that is only stopped still has replicas."""
+    with suppress(RegistryUnavailable):
+        if placement := registry.placement():
+            partitions = [replicas for topic in placement.topics for replicas in topic.partitions]
+            return bool(partitions) and all(node.id not in item.assigned for item in partitions)
+    return False
 
 
 def _is_lasting(lost: LostLine, running: RunningSettings) -> bool:

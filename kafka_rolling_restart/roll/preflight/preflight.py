@@ -42,6 +42,7 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_running_settings, running_dirs_of
 from kafka_rolling_restart.roll.trouble import clients, replication
 from kafka_rolling_restart.roll.trouble.failed_disks import advise_on_failed_disks
+from kafka_rolling_restart.roll.verify import recorded_settings
 from kafka_rolling_restart.roll.verify.certificates import report_earliest_expiry, with_certificates
 from kafka_rolling_restart.roll.verify.changes import report_changes, with_changes
 from kafka_rolling_restart.roll.verify.protections import with_lost_protections
@@ -116,7 +117,13 @@ def preflight(
         )
         if advice := suggest_listener(_unreached_nodes(roll, findings)):
             text += f". {advice}"
-        raise Refused(text, code="preflight-failed", suspicions=find_repairs(roll, ready))
+        raise Refused(
+            text,
+            code="preflight-failed",
+            incidents=recorded_settings.find_incidents(roll),
+            suspicions=find_repairs(roll, ready),
+        )
+    recorded_settings.report_plan(roll)
     check_leader_election(roll)
     clients.report_plan(roll)
     lockouts.report_plan(roll)
@@ -164,9 +171,10 @@ def _check_hosts(
     node's metrics do not show its process, add the one found on its host to ``readings``.
 
     Also check the hosts of nodes that an earlier run was restarting: its stop command may still
-    take effect there."""
+    take effect there. For a controller with lost settings, only its host shows the repair."""
     checked: dict[int, Readiness] = {}
-    nodes = [*roll.plan, *roll.marker.nodes]
+    recorded = [record.node for record in roll.marker.lost_settings.values()]
+    nodes = [*roll.plan, *roll.marker.nodes, *(node for node in recorded if not node.is_broker)]
     ids = dict.fromkeys(node.id for node in nodes if node.id in roll.hosts)
 
     def check_host(broker_id: int) -> None:
@@ -202,6 +210,7 @@ def _check_hosts(
     roll.choose(order_of(roll.settings, controller).sort(roll.plan, readings))
     leave_out_unchanged(roll, {node_id: host.change for node_id, host in checked.items()})
     lockouts.put_stalled_first(roll)
+    recorded_settings.prepare_plan(roll)
     return checked
 
 

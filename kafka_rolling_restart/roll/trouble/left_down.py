@@ -14,7 +14,7 @@ from kafka_rolling_restart.model.verdict import Health, Verdict
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.marker import RecoveryMarker, load
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.trouble.stall_messages import with_fix_for_lockouts
+from kafka_rolling_restart.roll.trouble.recorded_fixes import with_recorded_fixes
 
 CODE = "earlier-run-was-killed"
 CONFIRMED_AFTER_S = 30.0  # a cluster that accepts the node's absence may still fail a few checks
@@ -32,7 +32,7 @@ def find_left_down(marker: RecoveryMarker, commands_of: CommandsOf) -> list[Inci
         text = f"Check the process of {node}. If it is not running, start it on its host, as root"
         step = Instruction(text, commands_of(node)[1], Place.START, (node.id,))
         incidents.append(Incident(Kind.DOWN, CODE, summary, (node.id,), (step,)))
-    return list(with_fix_for_lockouts(incidents, marker))
+    return list(with_recorded_fixes(incidents, marker))
 
 
 @contextmanager

@@ -2,7 +2,7 @@
 
 import re
 import shlex
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from kafka_rolling_restart.incident import (
@@ -11,12 +11,13 @@ from kafka_rolling_restart.incident import (
     Instruction,
     Kind,
     Place,
+    as_sentences,
 )
 from kafka_rolling_restart.model.broker import Broker, counted
 from kafka_rolling_restart.model.cluster_state import ClusterState, Partition
 from kafka_rolling_restart.model.traffic import Stall
-from kafka_rolling_restart.roll.marker import RecoveryMarker
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.trouble.lost_settings import describe_undoing
 from kafka_rolling_restart.rules.availability import some_brokers
 from kafka_rolling_restart.rules.health import UNDER_REPLICATED
 from kafka_rolling_restart.rules.out_of_sync import by_topic
@@ -96,32 +97,6 @@ def while_running(incident: Incident) -> Incident:
     return replace(incident, steps=(*first, END_THIS_RUN, *others))
 
 
-def with_fix_for_lockouts(
-    incidents: Sequence[Incident], marker: RecoveryMarker
-) -> tuple[Incident, ...]:
-    """Add a step before the start of each broker whose lockout is recorded, but is not one of these
-    incidents. That start would lock the clients out again."""
-    recorded = {lockout.node.id for lockout in marker.lockouts}
-    for incident in incidents:
-        if incident.kind is Kind.LOCKOUT:
-            recorded.difference_update(incident.broker_ids)
-    return tuple(_with_fix_before_start(incident, recorded) for incident in incidents)
-
-
-def _with_fix_before_start(incident: Incident, locked_out: Collection[int]) -> Incident:
-    starts = [step for step in incident.steps if step.place is Place.START]
-    ids = [broker_id for step in starts for broker_id in step.broker_ids if broker_id in locked_out]
-    text = (
-        f"Clients were locked out of {some_brokers(ids)}. Before any start, make sure that the "
-        "cause has been corrected on every host"
-    )
-    fix = Instruction(text, place=Place.FIX)
-    if not ids or fix in incident.steps:
-        return incident
-    index = incident.steps.index(starts[0])
-    return replace(incident, steps=(*incident.steps[:index], fix, *incident.steps[index:]))
-
-
 def describe_lockout(
     roll: Roll,
     stalls: Sequence[Stall],
@@ -198,7 +173,7 @@ def _lockout_steps(roll: Roll, ids: Sequence[int], state: ClusterState | None) -
         stops.append(Instruction(CHECK_ISR, place=place, broker_ids=running or tuple(ids)))
     starts = []
     for broker_id in ids:
-        stop, start = _commands_of(roll, broker_id)
+        stop, start = roll.commands_by_hand(broker_id)
         text = f"Stop broker {broker_id}{condition}. The outage lasts until it is stopped or fixed"
         place = Place.STOP
         if broker_id in roll.watch.absent:
@@ -209,12 +184,6 @@ def _lockout_steps(roll: Roll, ids: Sequence[int], state: ClusterState | None) -
         starts.append(Instruction(text, start, Place.START, (broker_id,)))
     downgrade = "If the fix was a downgrade of Kafka, upgrade the clients before you resume"
     return [*stops, _fix_lockout(roll, ids), *starts, Instruction(downgrade, place=Place.LAST)]
-
-
-def _commands_of(roll: Roll, broker_id: int) -> tuple[str, str]:
-    """Return the commands that stop and start a broker by hand, or "" if its host is unknown."""
-    host = roll.hosts.get(broker_id)
-    return (host.stop_by_hand, host.start_by_hand) if host else ("", "")
 
 
 def describe_isolation(
@@ -240,7 +209,7 @@ def describe_isolation(
         undo += ", which ends the outage without a restart"
     steps = [Instruction(undo, place=Place.FIX)]
     for broker_id in down:
-        _, start = _commands_of(roll, broker_id)
+        _, start = roll.commands_by_hand(broker_id)
         text = (
             f"Only broker {broker_id} has all records of its partitions, so do not force an "
             "unclean leader election. If it has a process from before the fix, stop that. Then "
@@ -262,7 +231,7 @@ def _restarts_after_isolation(roll: Roll, ids: Sequence[int]) -> list[Instructio
     )
     steps = [Instruction(wait, place=Place.WAIT, broker_ids=tuple(ids))]
     for number, broker_id in enumerate(ids):
-        stop, start = _commands_of(roll, broker_id)
+        stop, start = roll.commands_by_hand(broker_id)
         when = "Once that broker is back" if number else "Only then"
         text = f"{when}, restart broker {broker_id}, so that it reads the restored files. Stop it"
         steps.append(Instruction(text, stop, Place.RESTART, (broker_id,)))
@@ -272,7 +241,9 @@ def _restarts_after_isolation(roll: Roll, ids: Sequence[int]) -> list[Instructio
 
 
 def _fix_lockout(roll: Roll, ids: Sequence[int]) -> Instruction:
-    return Instruction(_describe_causes(roll, ids), place=Place.FIX)
+    return Instruction(
+        as_sentences(_describe_causes(roll, ids), describe_undoing(roll)), place=Place.FIX
+    )
 
 
 def _describe_causes(roll: Roll, ids: Sequence[int]) -> str:

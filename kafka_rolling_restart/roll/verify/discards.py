@@ -1,15 +1,15 @@
-"""Warn about dynamic settings that a start discards, see `rules/discards.py`. If records would be
-deleted, `lost_lines.py` also refuses the restart, or leaves the broker stopped."""
+"""Warn about dynamic settings that a start discards, see `rules/discards.py`. `protections.py` and
+`lost_lines.py` refuse the restart, or stop the run."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable
 
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.changes import RunningSettings
+from kafka_rolling_restart.model.changes import LostLine, RunningSettings
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.verdict import Problem
-from kafka_rolling_restart.roll.losses.loss_messages import why_discarded, write_lines
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import settings_of_all_brokers
+from kafka_rolling_restart.roll.trouble.lost_settings import keep_dynamic, why_discarded
 from kafka_rolling_restart.rules.changes import as_read_at_start
 from kafka_rolling_restart.rules.discards import (
     Discard,
@@ -29,7 +29,7 @@ def find_discard_warning(running: RunningSettings, upcoming: NextSettings | None
     possible = find_possible_discard(running, next_start)
     if running.discarded:
         actual = find_actual_discard(running)
-        text, _ = _describe_actual(running, actual)
+        text = _describe_actual(running, actual)
         is_repaired = actual.counts and not possible.counts
         remedy = "Its restart should apply them again" if is_repaired else _restart_again(actual)
         return Problem(f"{text}. {remedy}", code=CHANGES, is_urgent=True)
@@ -38,11 +38,11 @@ def find_discard_warning(running: RunningSettings, upcoming: NextSettings | None
     fallbacks = find_fallbacks(running, next_start, possible)
     verb = "will" if find_certain_discard(running, next_start).counts else "may"
     text = (
-        f"its start {verb} DISCARD its dynamic settings{why_discarded(possible)}. These then fall "
-        f"back to the file or the default: {_list(fallbacks)}. "
-        + write_lines(possible.lines_to_write)
+        f"its start {verb} DISCARD its dynamic settings{why_discarded(possible.counts)}. These "
+        f"then fall back to the file or the default: {_list(fallbacks)}. "
+        + keep_dynamic(possible.counts)
     )
-    return Problem(text, code=CHANGES, is_urgent=any(fallbacks.values()))
+    return Problem(text, code=CHANGES, is_urgent=True)
 
 
 def warn_about_other_brokers(roll: Roll) -> None:
@@ -55,7 +55,7 @@ def warn_about_other_brokers(roll: Roll) -> None:
     for node_id, running in settings_of_all_brokers(roll).items():
         if node_id not in planned and isinstance(running, RunningSettings) and running.discarded:
             discard = find_actual_discard(running)
-            text = f"{_describe_actual(running, discard)[0]}. {_restart_again(discard)}"
+            text = f"{_describe_actual(running, discard)}. {_restart_again(discard)}"
             roll.report.warn(text, str(roll.brokers[node_id]), code=CHANGES, is_urgent=True)
 
 
@@ -67,31 +67,20 @@ def warn_before_stop(roll: Roll, node: Broker) -> None:
     warning = find_discard_warning(running, roll.planned_settings.get(node.id))
     if warning and warning != roll.discard_warnings.get(node.id):
         roll.discard_warnings[node.id] = warning
-        roll.report.warn(warning.text, roll.label(node), code=CHANGES, is_urgent=warning.is_urgent)
+        roll.report.warn(warning.text, roll.label(node), code=CHANGES, is_urgent=True)
 
 
-def warn_after_start(roll: Roll, node: Broker, now: RunningSettings) -> None:
-    if now.discarded:
-        discard = find_actual_discard(now)
-        text, is_harmful = _describe_actual(now, discard)
-        text += f". {_restart_again(discard)}"
-        roll.report.warn(text, roll.label(node), code=CHANGES, is_urgent=is_harmful)
-
-
-def _describe_actual(running: RunningSettings, discard: Discard) -> tuple[str, bool]:
-    """Return the finding, and whether it does harm."""
+def _describe_actual(running: RunningSettings, discard: Discard) -> str:
     fallbacks = find_fallbacks(running, as_read_at_start(running, None), discard)
-    text = (
-        f"it has DISCARDED its dynamic settings{why_discarded(discard)}. It does not apply "
+    return (
+        f"it has DISCARDED its dynamic settings{why_discarded(discard.counts)}. It does not apply "
         f"{_list(fallbacks)}"
     )
-    return text, any(fallbacks.values())
 
 
 def _restart_again(discard: Discard) -> str:
-    fix = write_lines(discard.lines_to_write) if discard.counts else "Correct that cause"
-    return f"{fix}, and then restart it"
+    return f"{keep_dynamic(discard.counts)}. Then restart it"
 
 
-def _list(fallbacks: Mapping[str, str]) -> str:
-    return ", ".join(f"{line} ({harm})" if harm else line for line, harm in fallbacks.items())
+def _list(fallbacks: Iterable[LostLine]) -> str:
+    return ", ".join(f"{lost.line} ({lost.harm})" if lost.harm else lost.line for lost in fallbacks)

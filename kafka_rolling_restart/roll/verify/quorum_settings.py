@@ -14,6 +14,7 @@ from kafka_rolling_restart.model.severity import SKIP_CHECK, Fault, Moment, Seve
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import settings_of_all_brokers
+from kafka_rolling_restart.roll.trouble.lost_settings import BROKEN
 from kafka_rolling_restart.rules.quorum_settings import (
     QuorumRisk,
     find_comma,
@@ -22,7 +23,6 @@ from kafka_rolling_restart.rules.quorum_settings import (
 )
 from kafka_rolling_restart.rules.settings import AUTHORIZER
 
-BROKEN = "configuration-broken"
 LEFT_TO_TASKS = (
     "The node will be restarted anyway, because a task, --while-stopped or its start may fix this"
 )

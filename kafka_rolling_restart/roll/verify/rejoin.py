@@ -12,6 +12,7 @@ A broker can also be back long before it responds to those requests. The check t
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 
 from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.model.broker import Broker, Jvm
@@ -30,16 +31,23 @@ from kafka_rolling_restart.roll.losses.leave_stopped import (
     stop_if_seen_running,
 )
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA, data_loss_error
-from kafka_rolling_restart.roll.losses.lost_lines import check_file, find_loss_after_start
+from kafka_rolling_restart.roll.losses.lost_lines import (
+    find_loss_after_start,
+    find_loss_in_file,
+    read_file,
+)
 from kafka_rolling_restart.roll.losses.lost_records import OffsetComparison
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import ATTEMPTS, request_settings
 from kafka_rolling_restart.roll.verify.changes import report_applied_changes
-from kafka_rolling_restart.roll.verify.discards import CHANGES, warn_after_start
-from kafka_rolling_restart.roll.verify.protections import check_started_broker
+from kafka_rolling_restart.roll.verify.discards import CHANGES
+from kafka_rolling_restart.roll.verify.protections import check_started_broker, record_before_start
+from kafka_rolling_restart.rules.discards import find_actual_discard
+from kafka_rolling_restart.rules.protections import as_far_as_known
 
 MEMBERSHIP_POLL_S = 3.0
 OFFSETS_POLL_S = 0.5
+SECOND_READ_S = 1.0  # see `_read_settings`
 # The cluster can look healthy while an empty broker is still creating its partitions, so a short
 # health rule would pass before they report offsets. The run waits this long when the broker is
 # back, which also gives a verdict after Ctrl-C or a failed task, and again after the health checks.
@@ -72,6 +80,7 @@ class RejoinCheck:
         self._node = node
         settings = roll.running_settings.get(node.id)
         self._old_settings = settings if isinstance(settings, RunningSettings) else None
+        self._judges_settings = as_far_as_known(settings) is not None
         self._lock = roll.clock.lock()  # between the watching thread and that of the restart
         self._is_watching = False
         self._has_left = False  # the old process is no longer a member
@@ -107,8 +116,15 @@ class RejoinCheck:
             if self._is_left_stopped:  # a task may have started it again
                 keep_stopped(self._roll, self._node)
             elif self._old_settings:
-                self._next_settings = check_file(self._roll, self._node, self._old_settings)
+                file = self._next_settings = read_file(self._roll, self._node)
+                loss = file and find_loss_in_file(self._roll, self._node, self._old_settings, file)
+                if loss:
+                    self._leave_unstarted(loss)
             self.raise_if_left_stopped()
+
+    def _leave_unstarted(self, loss: DataLoss) -> None:
+        record_before_start(self._roll, self._node, self._next_settings)
+        leave_stopped(self._roll, self._node, loss)
 
     def note_mounts(self) -> None:
         """Call this right before --reboot."""
@@ -120,7 +136,7 @@ class RejoinCheck:
         if loss := wait_for_disks(self._roll, self._node):
             with self._lock:
                 if not self._is_left_stopped:
-                    leave_stopped(self._roll, self._node, loss)
+                    self._leave_unstarted(loss)
 
     def require_disks(self, failure: BrokerDown) -> None:
         """After a failed start, raise `BrokerDown` with the steps for a disk that is missing."""
@@ -130,7 +146,7 @@ class RejoinCheck:
             ):
                 finding = failure.finding or str(failure)  # without the advice to start it
                 self._roll.report.warn(finding, code=failure.code)
-                leave_stopped(self._roll, self._node, loss)
+                self._leave_unstarted(loss)
                 self.raise_if_left_stopped()
 
     def end_cancelled(self, restart: BrokerRestart) -> None:
@@ -220,7 +236,7 @@ class RejoinCheck:
 
     @property
     def are_settings_unverified(self) -> bool:
-        return self._old_settings is not None and not self._last_process().are_settings_safe
+        return self._judges_settings and not self._last_process().are_settings_safe
 
     def _last_process(self) -> _Process:
         if self._process is None:  # the broker left the cluster again before its batch ended
@@ -286,28 +302,43 @@ class RejoinCheck:
         loss = loss or process.offsets.compare(process.settings)
         is_back = self._node in self._roll.open_checks
         if loss or is_back:  # otherwise, a task may still replace this process
-            self._report_changes(process)
+            self._report_changes(process, is_stopped=loss is not None)
         return loss
 
     def _compare_settings(self, process: _Process, attempts: int) -> DataLoss | None:
-        if self._old_settings is None or process.are_settings_safe:
+        if not self._judges_settings or process.are_settings_safe:
             return None
-        settings = request_settings(self._roll.registry, self._roll.clock, self._node, attempts)
+        settings = self._read_settings(attempts)
         if isinstance(settings, Unreadable):
             process.settings_error = settings.reason
+            # A broker that denied the request before its stop too has kept its authorizer.
+            process.are_settings_safe = settings.has_authorizer and self._old_settings is None
             return None
         process.settings = settings
-        loss = find_loss_after_start(self._roll, self._node, self._old_settings, settings)
+        loss = None
+        if self._old_settings:
+            loss = find_loss_after_start(self._roll, self._node, self._old_settings, settings)
         process.are_settings_safe = loss is None
         return loss
 
-    def _report_changes(self, process: _Process) -> None:
-        if self._old_settings and process.settings and not self._has_reported_changes:
+    def _read_settings(self, attempts: int) -> RunningSettings | Unreadable:
+        """Read them again if any looks discarded, as it also does while somebody changes it."""
+        request = partial(request_settings, self._roll.registry, self._roll.clock, self._node)
+        first = request(attempts)
+        if isinstance(first, Unreadable):
+            return first
+        if not find_actual_discard(first, self._old_settings).settings:
+            return first
+        self._roll.clock.sleep(SECOND_READ_S)
+        second = request(1)
+        return first if isinstance(second, Unreadable) else second
+
+    def _report_changes(self, process: _Process, is_stopped: bool) -> None:
+        if process.settings and not self._has_reported_changes:
             self._has_reported_changes = True
-            report_applied_changes(self._roll, self._node, self._old_settings, process.settings)
-            if process.are_settings_safe:  # otherwise, the steps for its loss come first
-                warn_after_start(self._roll, self._node, process.settings)
-                check_started_broker(self._roll, self._node, self._old_settings, process.settings)
+            if self._old_settings:
+                report_applied_changes(self._roll, self._node, self._old_settings, process.settings)
+            check_started_broker(self._roll, self._node, process.settings, is_stopped)
 
     def _wait_for_data_check(self, process: _Process) -> None:
         clock = self._roll.clock

@@ -6,19 +6,17 @@ import shlex
 from dataclasses import replace
 from functools import partial
 
-from kafka_rolling_restart.errors import Refused, RegistryUnavailable
-from kafka_rolling_restart.incident import Kind, find_new
-from kafka_rolling_restart.model.fate import Outcome
-from kafka_rolling_restart.output.metrics_file import MetricsFile
+from kafka_rolling_restart.errors import RegistryUnavailable
+from kafka_rolling_restart.incident import Kind
 from kafka_rolling_restart.roll.trouble import left_down
 from tests.simulation.background_load import CutOffPartition
-from tests.simulation.cli_world import BASE_ARGUMENTS, CliWorld
+from tests.simulation.cli_world import BASE_ARGUMENTS
 from tests.simulation.schedule import Signal
 from tests.simulation.workloads import commit_only_if
-from tests.support.samples.html_reports import ignore, sample_run
 from tests.support.samples.properties_files import OPERATOR_FILE
 from tests.support.worlds.file_world import FILE_WITHOUT_RETENTION, was_restarted
 from tests.support.worlds.incidents import THREE, add_partition
+from tests.support.worlds.jobs import JobWorld
 
 OPTIONS = ("--watch-clients", "--unhealthy-time-limit=120")
 RECOVERY_S = 300  # for a wait that can end
@@ -34,7 +32,7 @@ class LockedOut:
         return self._world.has_read_fault(Kind.LOCKOUT, self._world.servers[broker_id - 1])
 
 
-class RepairableWorld(CliWorld):
+class RepairableWorld(JobWorld):
     """Each of the ``causes`` is a `Kind` and the ID of a broker, which has that
     fault from its next start. Only an isolation ends without another start after its fix."""
 
@@ -44,7 +42,7 @@ class RepairableWorld(CliWorld):
         self._fixed_at = {}
         self.hides_settings = False  # a broker that has lost a line does not report its settings
         self.holds_isolation = False  # the isolation has yet to begin
-        self._metrics_path = metrics_path
+        self.metrics_path = metrics_path
         super().__init__(replace(THREE, has_clients=True, replication_factor=3, **schedule))
         self.ids = [server.id for server in self.servers if server.is_broker]
         self.clients._locked_out = LockedOut(self)
@@ -101,28 +99,6 @@ class RepairableWorld(CliWorld):
         with left_down.adding_to_refusal(self.registry, lambda _node: commands):
             return super().make_roll()
 
-    def run_job(self, *arguments):
-        """Run a command line with a metrics file, and return its outcome, also if it is refused."""
-        file = MetricsFile(str(self._metrics_path), sample_run(), ignore)
-        file.take_over(self._metrics_path)
-        put = type(self.report_file).put
-
-        def follow(item):
-            file.follow(item)
-            put(self.report_file, item)
-
-        self.report_file.put = follow
-        self.registry.other_run = ""
-        try:
-            self.run_cli(*arguments)
-        except Refused as error:  # as `main` does
-            incidents = find_new(error.incidents)
-            self.outcome = Outcome(int(error.status), str(error), error.code, incidents=incidents)
-            file.follow(self.outcome)
-        self._metrics_path.write_text(file.text())
-        assert "Traceback" not in self.output
-        return self.outcome
-
     def resume_arguments(self):
         """Return the options of the last run's resume command, or None if it has printed none."""
         lines = [line for line in self.console.lines if re.search("--no-confirm.*--started", line)]
@@ -133,10 +109,6 @@ class RepairableWorld(CliWorld):
         since = self.roll.progress.now if self.roll.pace.stalled_at else self.command_started_at
         words[words.index("--started-before") + 1] = f"{self.clock.now() - since:.0f}s"
         return words
-
-    @property
-    def gauge(self):
-        return int(re.search(r"incidents\{.*\} (\d+)", self._metrics_path.read_text())[1])
 
     # What a person does
 

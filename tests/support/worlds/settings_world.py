@@ -2,30 +2,36 @@
 
 import pytest
 
-from kafka_rolling_restart.errors import Refused
+from kafka_rolling_restart.errors import Refused, SettingsDenied
 from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
-from tests.simulation.cli_world import CliWorld
 from tests.simulation.schedule import Schedule
+from tests.support.worlds.jobs import JobWorld
 from tests.support.worlds.schedules import HEALTHY_BROKER
 
+AUTHORIZER = "authorizer.class.name"
 FETCHERS = "num.replica.fetchers"
 DEFAULTS = {
     "log.cleanup.policy": "delete",
     "log.retention.hours": "168",
     "min.insync.replicas": "1",
+    "num.network.threads": "3",
+    "remote.log.reader.threads": "10",
     FETCHERS: "1",
 }
 
 
-class SettingsWorld(CliWorld):
+class SettingsWorld(JobWorld):
     """Nodes 1 to 3 are brokers, and 4 to 6 are dedicated controllers. As in Kafka 3.9, a start
     discards the ``dynamic`` settings if the fetchers are out of range, unless it ``has_snapshot``.
+    So does the start of a broker in ``ids_without_key_store``.
     """
 
     is_confirmed = False
     has_snapshot = False
     can_read_files = True
     is_edited = True
+    ids_without_key_store = frozenset()
+    has_acl = True  # for DescribeConfigs
 
     def __init__(self, lines=None, version="3.9.1", roles="broker", **schedule):
         self.dynamic = {}
@@ -65,8 +71,25 @@ class SettingsWorld(CliWorld):
         return self.files.get(server.id) if self.can_read_files else None
 
     def findings_of(self, server):
-        since_start_ms = 60_000 if self.is_edited and len(server.jvms) == 1 else -60_000
+        is_edited = self.is_edited
+        if len(server.jvms) > 1:
+            is_edited = self.files[server.id] != self._start_of(server)[0]
+        since_start_ms = 60_000 if is_edited else -60_000
         yield f"check_properties_changed {server.jvm.start_ms + since_start_ms}"
+
+    def running_without(self, name, ids=(1, 2, 3)):
+        """Return the nodes whose process lacks a line, or has discarded a dynamic setting."""
+        starts = {node_id: self._start_of(self.servers[node_id - 1]) for node_id in ids}
+        return [
+            node_id
+            for node_id, (static, has_discarded) in starts.items()
+            if (has_discarded if name in self.dynamic else name not in static)
+        ]
+
+    def restart_by_hand(self, *ids):
+        super().restart_by_hand(*ids)
+        for node_id in ids:
+            self._start_of(self.servers[node_id - 1])
 
     def after_plan(self):
         pass
@@ -86,14 +109,21 @@ class SettingsWorld(CliWorld):
         at_start = int(file.get(FETCHERS, 1))
         fetchers = int(self.dynamic.get(FETCHERS, at_start))
         is_rejected = "process.roles" in file and not at_start // 2 <= fetchers <= at_start * 2
-        start = (file, is_rejected and not self.has_snapshot)
+        start = (
+            file,
+            server.id in self.ids_without_key_store or (is_rejected and not self.has_snapshot),
+        )
         return self._starts.setdefault((server.id, len(server.jvms)), start)
 
     def _running_settings(self, node_id):
         static, has_discarded = self._start_of(self.servers[node_id - 1])
+        if static.get(AUTHORIZER) and not self.has_acl:
+            raise SettingsDenied("an ACL is missing")
         applied = {}
         discarded = {}
         for name, value in self.dynamic.items():
+            if has_discarded and name.startswith("listener.name."):
+                continue
             is_lost = has_discarded and value != (DEFAULTS | static).get(name)
             (discarded if is_lost else applied)[name] = DynamicSetting(name, value, True)
         return RunningSettings(static, DEFAULTS, applied, discarded)

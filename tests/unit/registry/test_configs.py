@@ -3,7 +3,7 @@
 import pytest
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.errors import RegistryDenied
+from kafka_rolling_restart.errors import SettingsDenied
 from kafka_rolling_restart.model.changes import Status
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
@@ -99,9 +99,21 @@ def test_discarded_settings_override_nothing():
     harmful = {RETENTION_MS, "log.retention.bytes", "log.cleanup.policy", "min.insync.replicas"}
     assert running.discarded.keys() > harmful
     assert running.overridden_by.keys().isdisjoint(running.discarded)
-    assert find_actual_discard(running).lines_to_write == ("num.replica.fetchers=4",)
+    assert [count.line for count in find_actual_discard(running).counts] == [
+        "num.replica.fetchers=4"
+    ]
+
+
+def test_value_that_kafka_clamps_is_not_taken_for_discarded():
+    name = "group.consumer.assignment.interval.ms"
+    state = FakeState(
+        broker_settings={name: [[name, "99000", DYNAMIC_BROKER_CONFIG]]},
+        values_in_effect={name: "15000"},
+    )
+
+    assert read_running_settings(state).discarded == {}
 
 
 def test_missing_acl_raises_instead_of_returning_no_settings():
-    with pytest.raises(RegistryDenied, match="--operation DescribeConfigs --cluster"):
+    with pytest.raises(SettingsDenied, match="--operation DescribeConfigs --cluster"):
         read_running_settings(FakeState(errors={"BrokerSettings": "CLUSTER_AUTHORIZATION_FAILED"}))

@@ -3,6 +3,7 @@
 import json
 import logging
 from collections.abc import Collection
+from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 from typing import Any
 
@@ -16,6 +17,7 @@ from kafka_rolling_restart.roll.marker import (
     MAX_MARKER_CHARS,
     Lockout,
     RecordedLoss,
+    RecordedSettings,
     RecoveryMarker,
     UnfinishedRestart,
     describe_back,
@@ -24,6 +26,8 @@ from kafka_rolling_restart.roll.marker import (
     read,
     text_of,
 )
+from kafka_rolling_restart.rules.discards import RejectedCount
+from kafka_rolling_restart.rules.protections import LostSettings
 from tests.simulation.schedule import BrokerBehaviour
 from tests.support.worlds.schedules import HEALTHY_BROKER, NO_EFFECT
 from tests.support.worlds.single_restart import SingleRestartWorld
@@ -311,6 +315,58 @@ def test_details_are_dropped_before_any_broker(lost_setting, topic_count):
 
     assert [record.loss.lines[0].name for record in stored] == [lost_setting] * 10
     assert all(record.loss.topics for record in stored)
+
+
+MARKER_OF_1_11_0 = """
+[{"id": 1, "host": "n1", "role": "broker", "at": "2027-01-05T03:00:00+00:00", "by": "cron",
+"loses_data": true, "lost": {"lines": [["log.retention.ms=2592000000", "dynamic",
+"num.replica.fetchers=4"]], "replaced": false, "path": "", "topics": "topic orders", "log_dirs":
+["/data"], "has_run": true, "emptied": ""}}, {"id": 2, "host": "n2", "role": "broker", "at":
+"2027-01-05T03:00:00+00:00", "by": "cron", "loses_data": true, "lost": 0}, {"id": 3, "host": "n3",
+"role": "broker", "at": "2027-01-05T03:00:00+00:00", "by": "cron"}, {"id": 4, "host": "n4",
+"role": "broker", "at": "2027-01-05T03:00:00+00:00", "by": "cron", "stalled": {"topics":
+["orders"], "groups": ["shipping"], "rates": [1.5]}}]
+"""
+AUTHORIZER = LostLine(
+    "authorizer.class.name=a.StandardAuthorizer", intended="authorizer.class.name="
+)
+
+
+def test_lost_settings_of_a_whole_rack_fit_into_the_marker():
+    key_store = "listener.name.client.ssl.keystore.location"
+    lines = [*(f"log.setting.{number}=5" for number in range(100)), f"{key_store}=/secret/path"]
+    dynamic = [LostLine(line, is_dynamic=True) for line in lines]
+    lost = LostSettings((AUTHORIZER, *dynamic), (RejectedCount("num.replica.fetchers", 4, 1),))
+    nodes = [Broker(number, f"kafka-{number}.example.com") for number in range(20)]
+    records = [RecordedSettings(node, NOON, "cron on ops1, pid 12345", lost) for node in nodes]
+
+    stored = read(text_of([], lost_settings=records))
+
+    sample = replace(lost, lines=(AUTHORIZER, LostLine(key_store, is_dynamic=True), *dynamic[:3]))
+    assert stored == [replace(record, lost=sample) for record in records]
+
+
+def test_stopped_broker_has_no_entry_for_which_an_older_version_advises_a_start():
+    loss = RecordedLoss(
+        BROKER_2, NOON, "bob", DataLoss(LossKind.EMPTY_BROKER, emptied_partition="t")
+    )
+    settings = RecordedSettings(BROKER_2, NOON, "bob", LostSettings((AUTHORIZER,)))
+
+    text = text_of([], losses=[loss], lost_settings=[settings])
+
+    assert ["loses_data" in entry for entry in json.loads(text)] == [True]
+    assert read(text) == [loss, settings]
+
+
+def test_marker_of_version_1_11_0_is_kept_whole():
+    entries = read(MARKER_OF_1_11_0)
+    *losses, restart, lockout = entries
+
+    assert [record.loss.thread_counts for record in losses] == [("num.replica.fetchers=4",)] * 2
+    assert read(text_of([restart], [lockout], losses)) == entries
+    assert [{**entry, "at": ""} for entry in json.loads(text_of([restart], [lockout], losses))] == [
+        {**entry, "at": ""} for entry in json.loads(MARKER_OF_1_11_0)
+    ]
 
 
 def test_broker_that_does_not_fit_is_reported():

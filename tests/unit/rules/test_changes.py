@@ -42,6 +42,7 @@ CLIENT_AUTH = "ssl.client.auth"
 LISTENER_AUTH = "listener.name.ssl.ssl.client.auth"
 TIERED_STORAGE = "remote.log.storage.system.enable"
 MIN_ISR = "min.insync.replicas"
+SSL = {"listeners": "SSL://:9093"}
 KRAFT_FILE = {"process.roles": "broker", "log.dirs": "/a"}
 DEFINITIONS = {
     RETENTION_HOURS: Definition(type="INT", default="168"),
@@ -140,12 +141,19 @@ def test_equivalent_values_are_not_reported_as_a_change(old, new):
         ({OFFSETS_RETENTION: "20160"}, {OFFSETS_RETENTION: "60"}, ("20160", "60"), True),
         ({"authorizer.class.name": "A"}, {}, ("A", NOT_SET), True),
         ({"authorizer.class.name": "A"}, {"authorizer.class.name": "B"}, ("A", "B"), False),
-        ({CLIENT_AUTH: "required"}, {}, ("required", "none"), True),
+        (SSL | {CLIENT_AUTH: "required"}, SSL, ("required", "none"), True),
         ({}, {CLIENT_AUTH: "required"}, ("none", "required"), False),
-        ({LISTENER_AUTH: "required"}, {}, ("required", NOT_SET), True),
+        (SSL | {LISTENER_AUTH: "required"}, SSL, ("required", NOT_SET), True),
         (
-            {LISTENER_AUTH: "required", CLIENT_AUTH: "required"},
-            {CLIENT_AUTH: "required"},
+            SSL | {CLIENT_AUTH: "required"},
+            SSL | {CLIENT_AUTH: "required", LISTENER_AUTH: "none"},
+            (NOT_SET, "none"),
+            True,
+        ),
+        ({CLIENT_AUTH: "required"}, {}, ("required", "none"), False),  # no listener has TLS
+        (
+            SSL | {LISTENER_AUTH: "required", CLIENT_AUTH: "required"},
+            SSL | {CLIENT_AUTH: "required"},
             ("required", NOT_SET),
             False,
         ),

@@ -2,9 +2,8 @@
 
 import pytest
 
-from kafka_rolling_restart.model.changes import RunningSettings
+from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
 from kafka_rolling_restart.model.next_settings import NextSettings
-from kafka_rolling_restart.rules.discards import Discard
 from kafka_rolling_restart.rules.protections import find_lost_protections
 
 GENERAL = "ssl.client.auth"
@@ -24,6 +23,8 @@ SASL_SSL = listener("SASL_SSL")
     [
         (SSL | {GENERAL: "required"}, SSL, [GENERAL]),
         (SSL | {OWN: "required"}, SSL, [OWN]),
+        (SSL | {OWN: "required", GENERAL: "required"}, SSL, [OWN, GENERAL]),
+        (SSL | {OWN: "required", GENERAL: "none"}, SSL, [OWN]),
         (SSL | {OWN: "required", GENERAL: "none"}, SSL | {GENERAL: "none"}, [OWN]),
         (SSL | {OWN: "required"}, SSL | {GENERAL: "required"}, []),
         (SSL | {GENERAL: "requested"}, SSL, []),
@@ -35,6 +36,7 @@ SASL_SSL = listener("SASL_SSL")
         (SSL | {GENERAL: "required"}, {"listeners": "PLAINTEXT://:9092"}, []),
         (SSL | {OWN: "required"}, {"listeners": "SSL://:9094"}, []),
         (SSL | {OWN: "required"}, listener("SASL_PLAINTEXT"), []),
+        (listener("PLAINTEXT") | {GENERAL: "required"}, SSL, []),  # it never required them
         # Kafka ignores the general line for SASL_SSL
         (SASL_SSL | {GENERAL: "required"}, SASL_SSL, []),
         (SSL | {GENERAL: "required"}, SASL_SSL, []),
@@ -42,6 +44,13 @@ SASL_SSL = listener("SASL_SSL")
     ],
 )
 def test_line_is_lost_only_if_a_listener_no_longer_requires_certificates(running, file, lost):
-    lines = find_lost_protections(RunningSettings(running), NextSettings(file), Discard())
+    lines = find_lost_protections(RunningSettings(running), NextSettings(file))
 
     assert [line.name for line in lines] == lost
+
+
+def test_dynamic_setting_of_a_listener_replaces_the_general_line():
+    dynamic = {OWN: DynamicSetting(OWN, "required", is_cluster_wide=False)}
+    running = RunningSettings(SSL | {GENERAL: "required"}, overridden_by=dynamic)
+
+    assert list(find_lost_protections(running, NextSettings(SSL))) == []

@@ -1,14 +1,18 @@
 """Rolls of KRaft brokers whose start discards their dynamic settings."""
 
+from dataclasses import replace
+
 import pytest
 
 from kafka_rolling_restart.errors import ExitStatus, Refused
 from kafka_rolling_restart.incident import Kind
-from tests.support.worlds.file_world import LOSES_DATA, UPGRADE
-from tests.support.worlds.settings_world import FETCHERS, SettingsWorld
+from tests.support.worlds.file_world import LOSES_DATA, UPGRADE, was_restarted
+from tests.support.worlds.settings_world import AUTHORIZER, FETCHERS, SettingsWorld
 
 RETENTION = {"log.retention.ms": "2592000000"}
 RAISED = {FETCHERS: "4"}
+BROKEN = "configuration-broken"
+KEY_STORE = "listener.name.plaintext.ssl.keystore.location"
 REMEDY = f"Write {FETCHERS}=4 into"
 
 
@@ -64,12 +68,28 @@ def test_edited_thread_count_is_not_called_ineffective_if_the_settings_may_survi
     assert "no effect" not in world.output
 
 
-def test_retention_in_the_file_is_another_way_past_the_refusal():
+def test_retention_in_the_file_keeps_the_records_but_not_the_other_settings():
     world = cluster()
     world.edit(RETENTION)
 
+    refusal = world.refusal()
+    assert f"[{BROKEN}]" in refusal
+    assert f"[{LOSES_DATA}]" not in refusal
+    world.is_confirmed = True
     assert world.run_cli().exit_code == 0
     assert "not applied" not in world.output
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [("listener.name.plaintext.num.network.threads", "12"), ("remote.log.reader.threads", "40")],
+)
+def test_count_of_a_listener_or_of_tiered_storage_is_foreseen(name, value):
+    world = cluster(RETENTION | {name: value})
+
+    assert f"Write {name}={value} into" in world.refusal()
+    world.edit({name: value})
+    assert world.run_cli().exit_code == 0
 
 
 def test_config_provider_in_the_file_does_not_hide_the_loss():
@@ -102,6 +122,8 @@ def test_broker_is_not_started_if_a_command_has_dropped_its_thread_count():
     [
         (RETENTION | {FETCHERS: "2"}, {}, ()),
         (RETENTION | {FETCHERS: "1"}, {"lines": {FETCHERS: "3"}}, ()),
+        (RETENTION | {"listener.name.plaintext.num.network.threads": "6"}, {}, ()),
+        (RETENTION | {"listener.name.removed.num.network.threads": "12"}, {}, ()),
         (RETENTION | RAISED, {"roles": ""}, ()),  # with ZooKeeper
         (RETENTION | RAISED, {}, ["--no-configuration-check"]),
     ],
@@ -113,21 +135,61 @@ def test_nothing_is_reported_without_a_rejected_count(dynamic, options, argument
     assert "discard" not in world.output.lower()
 
 
-@pytest.mark.parametrize(
-    ("dynamic", "is_urgent"), [({"message.max.bytes": "5000000"}, False), (RETENTION, True)]
-)
-@pytest.mark.parametrize("is_quiet", [False, True])
-def test_loss_that_deletes_no_records_is_a_warning(dynamic, is_urgent, is_quiet):
-    world = cluster(dynamic | RAISED)
-    world.registry.topic_settings = lambda _names: {"topic": {"retention.ms": "-1"}}
-    world.is_quiet = is_quiet
+@pytest.mark.parametrize("version", ["3.9.1", "4.1.1"])
+def test_confirmed_discard_that_deletes_no_records_gets_urgent_warnings(version):
+    world = cluster({"message.max.bytes": "5000000"} | RAISED, version=version)
+    world.is_confirmed = world.is_quiet = True
 
     assert world.run_cli().exit_code == 0
-    count = 3 if is_urgent or not is_quiet else 0
-    for words in ("will DISCARD", "has DISCARDED"):
-        warnings = [line for line in world.console.errors if words in line]
-        assert len(warnings) == count
-        assert all(REMEDY in line and next(iter(dynamic)) in line for line in warnings)
+    assert world.output.count(" DISCARD ") == 3
+    assert world.output.count("runs without the dynamic `message.max.bytes=5000000`") == 3
+
+
+@pytest.mark.parametrize(
+    "name", ["leader.replication.throttled.rate", "listener.name.removed.ssl.keystore.location"]
+)
+def test_setting_that_vanishes_is_not_discarded_unless_its_listener_exists(name):
+    world = cluster({name: "1000"}, post_stop=UPGRADE)
+    world.on_task_finished = lambda _server, _task: world.dynamic.clear()
+    world.is_quiet = True
+
+    assert world.run_cli().exit_code == 0
+    assert world.output == ""
+
+
+@pytest.mark.parametrize("roles", ["broker", ""])
+def test_setting_of_a_listener_may_be_deleted_between_two_restarts(roles):
+    world = cluster({KEY_STORE: "/new.pem"}, roles=roles)
+    world.after_plan = world.dynamic.clear
+
+    assert world.run_cli().exit_code == 0
+
+
+def test_response_that_is_built_during_a_change_does_not_stop_the_roll():
+    world = cluster(RETENTION)
+    read = world.registry.running_settings
+    inconsistent_ids = {1, 2, 3}
+
+    def read_during_change(node_id):
+        running = read(node_id)
+        if node_id in inconsistent_ids and was_restarted(world.servers[node_id - 1]):
+            inconsistent_ids.remove(node_id)
+            return replace(running, overridden_by={}, discarded=running.overridden_by)
+        return running
+
+    world.registry.running_settings = read_during_change
+
+    assert world.run_cli().exit_code == 0
+    assert not inconsistent_ids
+
+
+def test_first_step_for_an_unknown_cause_is_to_find_it():
+    world = cluster({KEY_STORE: "/new.pem", "message.max.bytes": "5000000"})
+    world.ids_without_key_store = {1, 2, 3}
+
+    assert world.run_cli().exit_code == ExitStatus.ENDED_EARLY
+    assert "could not be applied" in world.outcome.steps[0].text
+    assert "Write" not in world.outcome.text
 
 
 @pytest.mark.parametrize(
@@ -169,11 +231,35 @@ def test_broker_that_has_discarded_its_retention_is_left_stopped(options):
 
 def test_discard_without_a_known_cause_is_stopped_too():
     world = cluster(RETENTION)
-    start_of = world._start_of
-    world._start_of = lambda server: (start_of(server)[0], len(server.jvms) > 1)
+    world.ids_without_key_store = {1, 2, 3}
 
     assert world.run_cli().exit_code == ExitStatus.BROKER_DOWN
-    assert "Write log.retention.ms=2592000000 into" in steps_in(world.outcome.incidents)
+    steps = steps_in(world.outcome.incidents)
+    assert steps.startswith("Find the rejected setting")
+    assert "Write log.retention.ms=2592000000 into" in steps
+
+
+@pytest.mark.parametrize(("version", "has_run"), [("3.9.1", False), ("4.1.1", True)])
+def test_steps_for_a_stopped_broker_also_restore_its_lost_protection(version, has_run):
+    world = cluster(lines=RAISED | {AUTHORIZER: "Standard"}, version=version, post_stop=UPGRADE)
+    world.edit_while_stopped({FETCHERS: None, AUTHORIZER: None})
+
+    assert world.run_cli().exit_code == ExitStatus.BROKER_DOWN
+    assert was_restarted(world.servers[0]) == has_run
+    for steps in (steps_in(world.outcome.incidents), steps_in(later_refusal(world).incidents)):
+        fixes, _, _ = steps.partition("Only then, start")
+        assert fixes.count(REMEDY) == 1
+        assert f"Restore {AUTHORIZER}=Standard in" in fixes
+
+    world.edit(RAISED, [1])
+    world.restart_by_hand(1)
+    assert [incident.kind for incident in later_refusal(world).incidents] == [Kind.UNPROTECTED]
+
+
+def later_refusal(world):
+    with pytest.raises(Refused) as raised:
+        world.run_cli()
+    return raised.value
 
 
 @pytest.mark.parametrize("is_started", [False, True])
@@ -196,8 +282,10 @@ def test_record_ends_once_the_broker_keeps_its_records_or_the_setting_is_deleted
     else:
         world.dynamic = RAISED
     world.restart_by_hand(1)
+    world.is_confirmed = lines != RAISED  # the thread count itself is still discarded
 
     assert world.run_cli().exit_code == 0
+    assert not world.lock.marker
 
 
 def already_discarded(lines=None):

@@ -467,7 +467,7 @@ def test_old_process_is_not_judged_while_it_is_still_a_member():
     world.settings_of = record_request
 
     assert world.run().exit_code == 0
-    assert jvm_numbers == [1, 1, 1, 2]  # the plan asks all three brokers
+    assert jvm_numbers == [1, 2]
 
 
 def test_check_on_the_host_that_works_is_not_repeated_before_the_stop(monkeypatch):

@@ -1,5 +1,7 @@
 """Rolls in which a lost line would switch off ACLs, client certificates or min ISR."""
 
+import re
+
 import pytest
 
 from kafka_rolling_restart.errors import ExitStatus
@@ -75,24 +77,30 @@ def test_line_that_is_lost_after_the_plan_prevents_the_stop(is_confirmed):
 
 
 @pytest.mark.parametrize("name", INTENDED)
-def test_change_is_undone_although_the_other_brokers_are_not_in_the_plan(name):
+def test_undoing_a_canary_needs_the_old_value_in_the_file(name):
     world = SettingsWorld({"listeners": LINES["listeners"]})
     world.edit({name: LINES[name]}, [1])
     world.restart_by_hand(1)
     world.edit({name: None}, [1])
-    world.is_quiet = True
 
+    assert f"write `{name}={INTENDED[name]}` into" in world.refusal("--broker-ids=1")
+    world.edit({name: INTENDED[name]}, [1])
     assert world.run_cli("--broker-ids=1").exit_code == 0
-    assert name in "".join(world.console.errors)
 
 
-def test_undoing_one_change_does_not_excuse_another_lost_line():
-    world = SettingsWorld({AUTHORIZER: LINES[AUTHORIZER]})
-    world.edit({MIN_ISR: "2"}, [1])
-    world.restart_by_hand(1)
-    world.edit({MIN_ISR: None, AUTHORIZER: None}, [1])
+@pytest.mark.parametrize("name", INTENDED)
+def test_steps_of_a_lockout_undo_an_added_line_so_that_the_resume_is_not_refused(name):
+    world = SettingsWorld({"listeners": LINES["listeners"]}, has_clients=True, locked_out=(2,))
+    world.edit({name: LINES[name]})
+    options = ("--watch-clients", "--broker-ids=1,2,3", "--unhealthy-time-limit=120")
+    assert world.run_cli(*options).exit_code == ExitStatus.ENDED_EARLY
 
-    assert f"Restore {AUTHORIZER}=StandardAuthorizer in" in world.refusal()
+    (step,) = [step for step in world.outcome.steps if "instead of deleting" in step.text]
+    world.edit(dict(re.findall(r"`(\S+)=(\S*)`", step.text)))
+    world.clients._locked_out = ()
+    world.restart_by_hand(2)
+
+    assert world.run_cli(*options).exit_code == 0
 
 
 @pytest.mark.parametrize("name", INTENDED)
@@ -110,40 +118,41 @@ def test_line_that_is_lost_during_the_restart_stops_the_roll(name, is_confirmed)
     assert "--broker-ids 1,2,3" in world.ending.commands[-1]
 
 
-@pytest.mark.parametrize(("is_restored", "is_corrected"), [(1, 0), (0, 0), (0, 1)])
-def test_resumed_roll_stops_at_the_same_broker_until_both_are_fixed(is_restored, is_corrected):
-    world = SettingsWorld(LINES, post_stop=UPGRADE)
-    world.edit_while_stopped({AUTHORIZER: None})
-    world.run_cli()
-    if is_restored:
-        world.edit(LINES, [1])
-    if is_corrected:
-        world.edit_while_stopped({})
+@pytest.mark.parametrize("ids_with_line", [(2, 3), (1, 2)])
+def test_broker_that_has_always_lacked_a_line_does_not_stop_the_roll(ids_with_line):
+    world = SettingsWorld(post_stop=UPGRADE)
+    world.edit({MIN_ISR: "2"}, ids_with_line)
+    world.restart_by_hand(*ids_with_line)
 
-    assert world.run_cli().exit_code == ExitStatus.ENDED_EARLY
-    assert_paged_for(world, 1)
-    assert ("unlike other brokers" in world.output) == (not is_restored)
-    world.edit_while_stopped(LINES)
     assert world.run_cli().exit_code == 0
+    assert BROKEN not in world.output
 
 
-def test_controller_without_an_authorizer_does_not_excuse_a_broker():
+def test_denied_request_is_no_finding_if_the_authorizer_stays():
     world = SettingsWorld(LINES, post_stop=UPGRADE)
-    world.edit({AUTHORIZER: None}, [1, *CONTROLLERS])
-    world.restart_by_hand(1)
+    world.has_acl = False
+    world.is_quiet = True
+
+    assert world.run_cli("--roles=all").exit_code == 0
+    assert world.output == ""
+
+
+def test_prompt_shows_a_lost_authorizer_without_the_acl():
+    world = SettingsWorld(LINES)
+    world.has_acl = False
+    world.edit({AUTHORIZER: None})
+    world.is_confirmed = world.is_quiet = True
+
+    assert world.run_cli().exit_code == 0
+    assert world.output.count("NO LONGER BE ENFORCED") == 3
+
+
+def test_controller_without_the_line_is_refused_if_another_one_has_it():
+    world = SettingsWorld(LINES)
+    world.edit({AUTHORIZER: None}, [4])
     world.is_edited = False
 
-    assert world.run_cli("--roles=all").exit_code == ExitStatus.ENDED_EARLY
-    assert_paged_for(world, 1)
-
-
-def test_change_that_most_brokers_have_is_undone_by_a_run_with_a_command():
-    world = SettingsWorld(post_stop=UPGRADE)
-    world.edit({MIN_ISR: "2"}, [1, 2])
-    world.restart_by_hand(1, 2)
-    world.edit({MIN_ISR: None})
-
-    assert world.run_cli().exit_code == 0
+    assert world.refusal("--roles=controllers").count("CAN DELETE TOPICS") == 1
 
 
 def test_plan_shows_the_harm_of_a_line_that_the_general_one_does_not_replace():

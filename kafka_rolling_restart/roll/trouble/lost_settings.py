@@ -1,0 +1,116 @@
+"""What a run says about lost lines and discarded settings, and the steps that restore them."""
+
+from collections.abc import Iterable, Sequence
+
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
+from kafka_rolling_restart.model.broker import Broker, counted
+from kafka_rolling_restart.model.changes import LostLine, RunningSettings
+from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.rules.discards import RejectedCount
+from kafka_rolling_restart.rules.protections import LostSettings, find_added_protections
+from kafka_rolling_restart.rules.settings import AUTHORIZER
+
+BROKEN = "configuration-broken"
+NOT_RECORDED = "This could not be recorded in the cluster, so disable any automatic retry"
+FIND_CAUSE = (
+    'Find the rejected setting in the broker\'s log, on the line after "could not be applied", and '
+    "correct that cause on every host, such as a key store whose file is gone"
+)
+CORRECT_SOURCE = (
+    "If a task, --while-stopped or a template writes the file, correct that too, or a resumed roll "
+    "would spread the fault"
+)
+MAX_LINES = 5  # in a message
+
+
+def name_lines(lines: Sequence[LostLine]) -> str:
+    named = [
+        f"the dynamic `{lost.line}`" if lost.is_dynamic else f"`{lost.line}`"
+        for lost in lines[:MAX_LINES]
+    ]
+    if others := lines[MAX_LINES:]:
+        named.append(counted(len(others), "other setting"))
+    return " and ".join(named)
+
+
+def with_harms(text: str, lines: Iterable[LostLine]) -> str:
+    harms = " and ".join(dict.fromkeys(lost.harm for lost in lines if lost.harm))
+    return f"{text}, so {harms}" if harms else text
+
+
+def describe_discard(lines: Sequence[LostLine], counts: Sequence[RejectedCount]) -> str:
+    return f"its start discards {name_lines(lines)}{why_discarded(counts)}"
+
+
+def why_discarded(counts: Sequence[RejectedCount]) -> str:
+    """Return a clause to append, or "" if the cause is unknown."""
+    causes = " and ".join(
+        f"the dynamic {count.line} is not within a factor of two of the {count.at_start} that the "
+        "broker starts with"
+        for count in counts
+    )
+    return f", because {causes} (KAFKA-20890)" if counts else ""
+
+
+def write_lines(lines: Iterable[str]) -> str:
+    text = f"Write {' and '.join(lines)} into the properties file"
+    return f"{text} of every broker to which that dynamic setting applies"
+
+
+def keep_dynamic(counts: Sequence[RejectedCount]) -> str:
+    """Return the remedy for discarded settings."""
+    return write_lines(count.line for count in counts) if counts else FIND_CAUSE
+
+
+def describe_fixes(node: Broker, lost: LostSettings, path: str = "") -> list[str]:
+    fixes = [keep_dynamic(lost.counts)] if lost.dynamic else []
+    if not node.is_broker:
+        fixes.append(
+            f"Restore the properties file of {node}, including {AUTHORIZER} and the nodes' "
+            "principals in super.users"
+        )
+    elif lost.static:
+        lines = " and ".join(item.line for item in lost.static)
+        fixes.append(f"Restore {lines} in {path or f'the properties file of {node}'}")
+    return fixes
+
+
+def describe_way_past(roll: Roll, lost: LostSettings) -> str:
+    how = "without --no-confirm" if roll.settings.no_confirm else "again"
+    way = f"run {how} and confirm a plan that restarts the node"
+    if not lost.dynamic:
+        intended = " and ".join(f"`{item.intended}`" for item in lost.lines)
+        way = f"write {intended} into the file, or {way}"
+    return f"If you intend the change, {way}"
+
+
+def describe_undoing(roll: Roll) -> str:
+    """Return how to undo a protection that the plan adds so that no run is refused, or ""."""
+    intended = {
+        f"`{lost.intended}`"
+        for node_id, upcoming in roll.planned_settings.items()
+        if isinstance(running := roll.running_settings.get(node_id), RunningSettings)
+        for lost in find_added_protections(running, upcoming)
+    }
+    if not intended:
+        return ""
+    return (
+        f"To undo a line that the plan has added, write {' or '.join(sorted(intended))} instead of "
+        "deleting it, because --no-confirm refuses a lost line"
+    )
+
+
+def protection_incident(roll: Roll, node: Broker, lost: LostSettings) -> Incident:
+    summary = with_harms(f"{node} was restarted WITHOUT {name_lines(lost.lines)}", lost.lines)
+    planned = roll.planned_settings.get(node.id)
+    fixes = describe_fixes(node, lost, planned.path if planned else "")
+    if lost.static or lost.counts:
+        fixes[-1] += f". {CORRECT_SOURCE}"
+    stop, start = roll.commands_by_hand(node.id)
+    stop_text = f"Once the other nodes are healthy, stop {node}"
+    steps = (
+        *(Instruction(fix, place=Place.FIX) for fix in fixes),
+        Instruction(stop_text, stop, Place.RESTART, (node.id,)),
+        Instruction(f"Start {node} once its process has exited", start, Place.RESTART, (node.id,)),
+    )
+    return Incident(Kind.UNPROTECTED, BROKEN, summary, (node.id,), steps)
