@@ -182,6 +182,10 @@ class Host:
     def mounted_by_start(self) -> frozenset[str]:
         return self._node.profile.mounted_by_start
 
+    @property
+    def pulled_in_by_unit(self) -> frozenset[str]:
+        return self._node.profile.pulled_in_by_unit
+
     def read_locked_dirs(self, pid: int | None) -> Sequence[str]:
         return self._prober.read_locked_dirs(pid)
 

@@ -146,8 +146,8 @@ def describe_unverified_covering(disks: LateDisks) -> str:
     return (
         f"its locks do not match a log directory on {', '.join(disks.points)}. Unless you have "
         "just changed log.dirs, that disk was mounted after its start, and a restart loses "
-        "records. To verify that, "
-        "repeat the dry run with a login that may act as the broker's user"
+        "records. To verify that, repeat the dry run with the DescribeConfigs ACL on the cluster "
+        "(for a broker), or with a login that may act as the node's user (outside a container)"
     )
 
 
@@ -158,6 +158,8 @@ class BootOrder:
     warnings: tuple[Problem, ...] = ()
     mounted_by_start: frozenset[str] = frozenset()
     """The mount points that the node's start may mount, if the boot has not."""
+    pulled_in_by_unit: frozenset[str] = frozenset()
+    """Those of them that it certainly tries to mount, because its unit requires or wants them."""
 
 
 def read_boot_order(
@@ -177,13 +179,13 @@ def read_boot_order(
     values = dict(pairs)
     starts_empty = not needs_format or "formats" in values
     may_mount_any = is_start_opaque or "prelude" in values
-    mounted_by_start = set(types if may_mount_any else ())
+    pulled_in = set()
     unlisted = []
     late = []
     for mount in map(dict, _sections(pairs, "point")):
         point = mount["point"]
         if unit + SERVICE in f"{mount.get('RequiredBy')} {mount.get('WantedBy')}".split():
-            mounted_by_start.add(point)
+            pulled_in.add(point)
         if not (mount.get("FragmentPath") or "fstab" in mount):
             if types[point] != "zfs":  # ZFS mounts its datasets by itself
                 unlisted.append(point)
@@ -195,7 +197,8 @@ def read_boot_order(
     exception = ". Change nothing if the start itself mounts it" if may_mount_any else ""
     for text in _describe_late(unlisted, late, list(types), unit):
         warnings.append(Problem(text + exception, code=LATE_MOUNT))
-    return BootOrder(tuple(warnings), frozenset(mounted_by_start))
+    mounted_by_start = frozenset(types if may_mount_any else pulled_in)
+    return BootOrder(tuple(warnings), mounted_by_start, frozenset(pulled_in))
 
 
 def _warn_of_unmounted(mounts: LogMounts) -> list[Problem]:
@@ -204,8 +207,10 @@ def _warn_of_unmounted(mounts: LogMounts) -> list[Problem]:
         return []
     text = (
         f"/etc/fstab has a disk at {', '.join(points)}, but it is not mounted, so the node uses "
-        "the directory below it. If --reboot mounts it late, the node may LOSE DATA. Mount it "
-        "while the node is stopped, or remove that entry"
+        "the directory below it. Mounting the disk, as --reboot may do, hides that directory, so "
+        "the node may LOSE DATA. Remove that entry. Or, to use the disk, stop only this node, "
+        "mount the disk elsewhere, set its old contents aside, and copy that directory to it "
+        "before you mount it in its place"
     )
     return [Problem(text, code=LATE_MOUNT, is_urgent=True)]
 

@@ -172,7 +172,11 @@ class HostPreflight:
         covering_disks, boot_order, skipped = self._check_mounts(
             visible_jvm, profile, units, process, running_dirs
         )
-        profile = replace(profile, mounted_by_start=boot_order.mounted_by_start)
+        profile = replace(
+            profile,
+            mounted_by_start=boot_order.mounted_by_start,
+            pulled_in_by_unit=boot_order.pulled_in_by_unit,
+        )
         warnings += boot_order.warnings
         unchecked += skipped
 

@@ -29,6 +29,8 @@ class Profile:
     """Whether that file shows that the node cannot start on an unformatted directory."""
     mounted_by_start: frozenset[str] = frozenset()
     """With --reboot: the mount points of its disks that its start may mount."""
+    pulled_in_by_unit: frozenset[str] = frozenset()
+    """Those of them that its unit requires or wants."""
     unknown_dirs_reason: str = ""
     """The reason why there may be further ones, such as a config provider or an unreadable file."""
     has_settings_query_failed: bool = False

@@ -40,7 +40,7 @@ class LogMounts:
     clock_s: int = 0
     """The host's wall clock."""
     has_booted: bool = False
-    """Whether the boot has finished, and so will mount nothing more."""
+    """Whether the boot has finished. A service may still mount a disk after that."""
 
     @property
     def disks(self) -> list[LogMount]:

@@ -25,6 +25,7 @@ from .rootfs import OPERATOR, SERVICE_USER
 
 LOSES_DATA = "restart-loses-data"
 LATE_MOUNT = "[disk-may-mount-late]"
+WAITS_AFTER_BOOT = "the boot has finished: waiting up to 60 s"
 TOPIC = "small-segments"
 UNITS = "etc/systemd/system"
 PREFERRED_ELECTION = 0
@@ -39,9 +40,13 @@ def delay_disk(node, command):
     install(node, "slow.service", "[Service]", "Type=oneshot", f"ExecStart={command}")
 
 
-def format_at_start(node):
+def format_command(node):
     storage = f"{units.RUN_CLASS} kafka.tools.StorageTool format -g -t {CLUSTER_ID}"
-    command = f"ExecStartPre={storage} -c {node.properties}"
+    return f"{storage} -c {node.properties}"
+
+
+def format_at_start(node):
+    command = f"ExecStartPre={format_command(node)}"
     install(node, "kafka.service.d/format.conf", "[Service]", command)
 
 
@@ -218,7 +223,7 @@ def test_disk_that_never_comes_is_named(fleet, node):
 
 
 @pytest.mark.parametrize("mounter", ["RequiresMountsFor", "start script"])
-def test_roll_does_not_wait_for_a_disk_that_the_start_mounts(fleet, node, mounter):
+def test_roll_finishes_if_the_start_mounts_the_disk(fleet, node, mounter):
     format_at_start(node)
     node.system.write("etc/fstab", f"{SPARE_DISK} {node.data} none bind,noauto 0 0\n")
     if mounter == "start script":
@@ -229,11 +234,34 @@ def test_roll_does_not_wait_for_a_disk_that_the_start_mounts(fleet, node, mounte
     else:
         install(node, "kafka.service.d/mount.conf", "[Unit]", f"RequiresMountsFor={node.data}")
 
-    result = roll(fleet, "--broker-ids=2", "--unhealthy-time-limit=120")
+    result = roll(fleet, "--broker-ids=2", "--unhealthy-time-limit=180")
 
     assert result.exit_code == 0
-    assert result.seconds < 120
+    assert result.seconds < 180
+    assert (WAITS_AFTER_BOOT in result.output) == (mounter == "start script")
     assert node.system.run(f"systemctl stop kafka; umount {node.data}; ls {node.data}") == ""
+
+
+def test_wrapper_script_waits_for_a_disk_that_a_service_mounts_after_the_boot(fleet, node):
+    system = node.system
+    system.write("etc/fstab", "")
+    script = f"#!/bin/sh\n{format_command(node)}\nexec {units.START} {node.properties}\n"
+    system.write("usr/local/bin/run-kafka", script, mode=0o755)
+    wrapper = ("[Service]", "ExecStart=", "ExecStart=/usr/local/bin/run-kafka")
+    install(node, "kafka.service.d/wrapper.conf", *wrapper)
+    # The boot does not wait for a service of the default type.
+    mount = f"systemctl is-system-running --wait; sleep 30; mount --bind {SPARE_DISK} {node.data}"
+    service = ("[Service]", f"ExecStart=/bin/sh -c '{mount}'")
+    install(node, "attach.service", *service, "[Install]", "WantedBy=multi-user.target")
+    system.run("systemctl enable --quiet attach")
+    try:
+        result = roll(fleet, "--broker-ids=2")
+    finally:
+        system.run(f"systemctl disable --quiet --now attach; rm /{UNITS}/attach.service")
+
+    assert result.exit_code == 0
+    assert WAITS_AFTER_BOOT in result.output
+    assert system.run(f"systemctl stop kafka; umount {node.data}; ls {node.data}") == ""
 
 
 def test_broker_with_a_dead_disk_starts_once_that_is_given_up_as_the_message_says(fleet, node):

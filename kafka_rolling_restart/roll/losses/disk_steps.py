@@ -7,26 +7,33 @@ from kafka_rolling_restart.model.mounts import LateDisks
 from kafka_rolling_restart.text import quoted
 
 GIVE_UP_DISK = (
-    "If you have given up that disk, remove it from log.dirs, from /etc/fstab and from "
-    "RequiresMountsFor=, run `systemctl daemon-reload`, and then start the broker. If the disk had "
-    "its only log directory or its metadata log, first provide a new one, and with KRaft, format it"
+    "If you have given up that disk, and the partitions that have no replica elsewhere, remove it "
+    "from log.dirs, from /etc/fstab and from RequiresMountsFor= on that host only, and run "
+    "`systemctl daemon-reload`. If the disk had the broker's only log directory or its metadata "
+    "log, provide a new one, and with KRaft, format it for the existing cluster. Then start the "
+    "broker"
 )
 
 
 def mount_disks(node: Broker, disks: LateDisks) -> str:
     return (
-        f"If the disk is not mounted at {', '.join(disks.points)} on {node.host}, mount it. "
-        "Unless a script mounts it at boot, make sure that /etc/fstab lists it"
+        f"If the disk is not mounted at {', '.join(disks.points)} on {node.host}, make sure that "
+        f"{node} is stopped, and then mount the disk. Unless a script or Kafka's start mounts it, "
+        "make sure that /etc/fstab lists it"
     )
 
 
 def require_mounts(disks: LateDisks) -> str:
+    """Leave out hosts whose disk is not mounted. With that line, their next `systemctl start` would
+    mount it over the data that the broker uses, or fail."""
     others = "" if disks.all_points else ", with the mount points of any other log directories,"
     return (
-        f"On every host, add `RequiresMountsFor={' '.join(disks.all_points or disks.points)}`"
+        "On every host that has its disks mounted, add "
+        f"`RequiresMountsFor={' '.join(disks.all_points or disks.points)}`"
         f"{others} to the [Unit] section of the unit that starts Kafka, and run `systemctl "
         "daemon-reload`. If a script mounts the disk at boot, order that unit after the script "
-        "instead. If the start itself mounts it, do neither"
+        "instead. If the start itself mounts it, do neither. Do not mount a disk on a host whose "
+        "broker is running"
     )
 
 

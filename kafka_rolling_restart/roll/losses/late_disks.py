@@ -3,8 +3,9 @@
 1. Before the stop, the run notes the locks of the old process.
 2. Right before the reboot, it notes the mounts again, as --while-stopped may have changed them.
 3. After the reboot, the start waits for those mounts. If one never comes, the node is left stopped.
-   A start that may mount the disk itself waits only for the end of the boot. So does one for
-   which fstab lists a disk that was not mounted before.
+   A start whose unit requires or wants the mount waits only for the end of the boot. So does one
+   for which fstab lists a disk that was not mounted before. A start that only may mount the disk,
+   such as a wrapper script, goes ahead `AFTER_BOOT_S` later.
 4. The host may start the node by itself, so `rejoin.py` has each new process judged once it has
    joined. A process that fails until its disk is there does no harm, and is not judged.
 """
@@ -25,6 +26,7 @@ from kafka_rolling_restart.roll.running_settings import running_dirs_of
 from kafka_rolling_restart.rules.hazards import running_data_dirs
 
 POLL_S = 3.0
+AFTER_BOOT_S = 60.0  # a service may mount a disk after the boot has finished
 
 
 def note_locks(roll: Roll, node: Broker, jvm: Jvm | None) -> None:
@@ -61,7 +63,8 @@ def wait_for_disks(roll: Roll, node: Broker) -> DataLoss | None:
     """Step 3. Return a loss if a disk is still missing after --unhealthy-time-limit."""
     host = roll.hosts[node.id]
     began = roll.clock.now()
-    reported: Sequence[str] = ()
+    booted_at_s: float | None = None  # like `waited_s`, since the wait began
+    reported: tuple[Sequence[str], bool] | None = None
     # Meanwhile, another thread may judge the node, or find that it needs fewer disks.
     while node not in roll.data_losses and _points_to_verify(roll, node):
         noted = _noted(roll, node)
@@ -71,8 +74,12 @@ def wait_for_disks(roll: Roll, node: Broker) -> DataLoss | None:
             now = host.read_mounts_again(noted.mounts, pid=None)
             missing = _find_unmounted(noted.disks, now)
             may_return = any(mount.unmounted_point for mount in now.mounts)
-            if now.has_booted or is_over:
+            if now.has_booted and booted_at_s is None:
+                booted_at_s = waited_s
+            if is_over or (booted_at_s is not None and waited_s >= booted_at_s + AFTER_BOOT_S):
                 missing = [disk for disk in missing if disk.point not in host.mounted_by_start]
+            if now.has_booted or is_over:
+                missing = [disk for disk in missing if disk.point not in host.pulled_in_by_unit]
                 may_return = False
             if not missing and not may_return:
                 break
@@ -86,12 +93,24 @@ def wait_for_disks(roll: Roll, node: Broker) -> DataLoss | None:
                 "use the empty directory below the mount point"
             )
             return _loss(roll, node, missing, reason)
-        if missing and (points := points_of(missing)) != reported:
-            reported = points
-            text = f"waiting up to {roll.rule.limit - waited_s:.0f} s for its host to mount "
-            RollEvents(roll, node).say(text + ", ".join(points))
+        points = points_of(missing)
+        is_left_to_start = booted_at_s is not None and host.mounted_by_start.issuperset(points)
+        if missing and (points, is_left_to_start) != reported:
+            reported = (points, is_left_to_start)
+            text = _describe_wait(points, roll.rule.limit - waited_s, is_left_to_start)
+            RollEvents(roll, node).say(text)
         roll.clock.sleep(POLL_S)
     return None
+
+
+def _describe_wait(points: Sequence[str], left_s: float, is_left_to_start: bool) -> str:
+    mount = f"for its host to mount {', '.join(points)}"
+    if not is_left_to_start:
+        return f"waiting up to {left_s:.0f} s {mount}"
+    return (
+        f"the boot has finished: waiting up to {min(left_s, AFTER_BOOT_S):.0f} s {mount}, "
+        "before leaving that to the start command"
+    )
 
 
 def find_missing_after_start(roll: Roll, node: Broker) -> DataLoss | None:

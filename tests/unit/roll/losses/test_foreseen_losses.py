@@ -157,6 +157,7 @@ def test_restricted_login_is_only_warned_if_the_running_directories_are_unknown(
 
     assert restricted.run_cli().exit_code == 0
     assert "its locks do not match a log directory on /data" in restricted.output
+    assert "repeat the dry run with the DescribeConfigs ACL" in restricted.output
 
 
 def test_no_configuration_check_only_warns_about_such_a_disk():

@@ -36,7 +36,7 @@ def with_disks(world, delay_s, **options):
     return world
 
 
-def cluster(broker, delay_s, registry=KRAFT, **disk):
+def cluster(broker, delay_s, registry=KRAFT, limit_s=120, **disk):
     world = FileWorld(
         OPERATOR_FILE,
         OPERATOR_FILE,
@@ -44,7 +44,7 @@ def cluster(broker, delay_s, registry=KRAFT, **disk):
         registry=registry,
         post_stop=REBOOT,
         replication_factor=3,
-        unhealthy_time_limit_s=120,
+        unhealthy_time_limit_s=limit_s,
     )
     return with_disks(world, delay_s, **disk)
 
@@ -90,15 +90,34 @@ def test_broker_is_not_started_if_its_disk_never_comes():
     assert "new segments" not in ending.text
 
 
-def with_start_that_may_mount(world, line):
+def with_start_that_may_mount(world, lines):
     for server in world.servers:
-        world.machine_of(server).disk.boot_order = (line.format(unit_of(server)),)
+        world.machine_of(server).disk.boot_order = tuple(lines.format(unit_of(server)).splitlines())
     return world
 
 
-@pytest.mark.parametrize("line", ["RequiredBy {}.service", "WantedBy {}.service", "prelude yes"])
-def test_start_that_mounts_the_disk_waits_only_for_the_end_of_the_boot(line):
-    world = with_start_that_may_mount(cluster(DISABLED, FOREVER), line)
+def test_start_that_only_may_mount_waits_for_a_disk_that_comes_after_the_boot():
+    world = with_start_that_may_mount(cluster(DISABLED, delay_s=BOOT_S + 30), "prelude yes")
+
+    assert world.run().exit_code == 0
+    assert world.output.count("waiting up to 60 s for its host to mount /data") == 3
+    assert 0 <= world.servers[0].jvm.started_at - world.machines[0].disk.mounted_at < 10
+
+
+@pytest.mark.parametrize(
+    ("lines", "limit_s", "wait_s"),
+    [
+        ("RequiredBy {}.service", 120, 0),
+        ("WantedBy {}.service", 120, 0),
+        ("prelude yes\nRequiredBy {}.service", 120, 0),
+        ("prelude yes", 120, 60),
+        ("prelude yes", 50, 50 - BOOT_S),
+    ],
+)
+def test_start_that_mounts_the_disk_waits_after_the_boot_unless_its_unit_names_the_mount(
+    lines, limit_s, wait_s
+):
+    world = with_start_that_may_mount(cluster(DISABLED, FOREVER, limit_s=limit_s), lines)
     note_start = world.on_start_command
 
     def mount(server, behaviour):
@@ -108,8 +127,8 @@ def test_start_that_mounts_the_disk_waits_only_for_the_end_of_the_boot(line):
     world.on_start_command = mount
 
     assert world.run_quietly() == (0, "")
-    downtime_s = world.starts[0].at - world.stops[0].at
-    assert REBOOT.duration_s + BOOT_S <= downtime_s < world.schedule.unhealthy_time_limit_s
+    after_boot_s = world.starts[0].at - (world.machines[0].down_until + BOOT_S)
+    assert wait_s <= after_boot_s < wait_s + 10
 
 
 def test_start_that_has_not_mounted_the_disk_is_judged():
