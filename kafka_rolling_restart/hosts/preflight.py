@@ -521,6 +521,6 @@ def _find_volatile_data(types: Mapping[str, str]) -> Iterator[Problem]:
         text = (
             f"--reboot may delete its data: {', '.join(directories)} is under /tmp or on tmpfs. "
             "If you confirm this plan at the prompt, the run continues after the loss. Move the "
-            "data to a persistent disk first, or restart without --reboot"
+            "data to a persistent disk while the node is stopped, or restart without --reboot"
         )
         yield Problem(text, code="reboot-loses-data", is_urgent=True)

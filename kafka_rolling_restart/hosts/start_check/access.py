@@ -25,7 +25,7 @@ DENIALS = {
     "check_unwritable_dir": (
         "write to the log directory {path}, or use the files in it",
         FAILS_OR_SKIPS,
-        "`chown -R {user} {path}`",
+        "`chown -R {user} {path}`, once its disk is mounted",
     ),
     "check_uncreatable_dir": (
         "create the log directory {path}",
@@ -35,7 +35,7 @@ DENIALS = {
     "check_unreachable_dir": (
         "reach the log directory {path}",
         FAILS_OR_SKIPS,
-        "`mkdir -p {path} && chown -R {user} {path}`, " + OPEN_PARENTS,
+        "`mkdir -p {path} && chown -R {user} {path}`, once its disk is mounted, " + OPEN_PARENTS,
     ),
 }
 

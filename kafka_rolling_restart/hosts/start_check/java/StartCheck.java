@@ -28,6 +28,9 @@ import java.util.Properties;
  * "broken" only if Kafka rejects something that the check is sure of.
  */
 public final class StartCheck {
+    // After a format of the directory below a mount point, the node starts without its data.
+    private static final String CHECK_MOUNT =
+        " (check that its disk is mounted: only a new one needs `kafka-storage.sh format`)";
     private static final String CLASS_SETTING =
             ".*([.]class|[.]classes|[.]class[.]name|[.]reporters|[.]assignors|security[.]providers)";
 
@@ -248,9 +251,9 @@ public final class StartCheck {
             response.say("log_dirs_denied");
         } else if (needsFormat && Files.notExists(directory)) {
             boolean mayBePrivate = !directory.equals(node.locate(directory.toString()));
-            problem = mayBePrivate ? "" : "does not exist (see `kafka-storage.sh format`)";
+            problem = mayBePrivate ? "" : "does not exist" + CHECK_MOUNT;
         } else if (needsFormat && Files.notExists(meta)) {
-            problem = "is not formatted (see `kafka-storage.sh format`)";
+            problem = "is not formatted" + CHECK_MOUNT;
         }
         return problem;
     }
