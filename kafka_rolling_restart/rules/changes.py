@@ -12,20 +12,23 @@ from decimal import Decimal, InvalidOperation
 from difflib import get_close_matches
 from functools import lru_cache
 
-from kafka_rolling_restart.model.changes import Change, DynamicSetting, RunningSettings, Status
+from kafka_rolling_restart.model.changes import Change, RunningSettings, Status
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 from kafka_rolling_restart.rules.controller_settings import ALLOW_EVERYONE, with_cluster_effect
 from kafka_rolling_restart.rules.hazards import describe_harm
 from kafka_rolling_restart.rules.listeners import find_harmful_old_lines
+from kafka_rolling_restart.rules.overrides import (
+    as_dynamic_value,
+    describe_override,
+    find_winning_synonym,
+)
 from kafka_rolling_restart.rules.settings import (
     LISTENER_PREFIX,
     NODE_IDS,
     PLAUSIBLE_NAME,
     find_override,
     in_effect,
-    synonyms_of,
 )
-from kafka_rolling_restart.text import quoted
 
 HIDDEN = "(hidden)"
 NOT_SET = "(not set)"
@@ -68,11 +71,13 @@ def _compare_setting(name: str, running: RunningSettings, upcoming: NextSettings
         return change and _with_effect(change, running, upcoming)
     # A line is no news if it is gone, is unedited, or only writes down the dynamic value.
     new = upcoming.values.get(name)
-    known = filter(None, (dynamic.value, running.static.get(name)))
-    if not new or any(is_same_value(name, new, value, upcoming) for value in known):
+    if not new or is_same_value(name, new, running.static.get(name) or "", upcoming):
+        return None
+    if is_same_value(name, as_dynamic_value(name, new), dynamic.value or "", upcoming):
         return None
     added_default = Change(name, NOT_SET, _shown(new, is_set=True))
-    return _overridden(_compare_values(name, running, upcoming) or added_default, dynamic)
+    change = _compare_values(name, running, upcoming) or added_default
+    return describe_override(change, dynamic, running, upcoming)
 
 
 def _compare_presence(name: str, running: RunningSettings, upcoming: NextSettings) -> Change | None:
@@ -104,7 +109,7 @@ def _compare_values(name: str, running: RunningSettings, upcoming: NextSettings)
 
 
 def _with_effect(change: Change, running: RunningSettings, upcoming: NextSettings) -> Change:
-    winner = _winning_synonym(change.name, upcoming)
+    winner = find_winning_synonym(change.name, upcoming)
     if change.name in upcoming.values:
         if winner:
             return replace(change, note=f"{winner} takes precedence", status=Status.NO_EFFECT)
@@ -170,26 +175,6 @@ def _intended_name(name: str, known: frozenset[str]) -> str:
     rest = name.lower().removeprefix(prefix).replace("_", ".")
     closest = get_close_matches(rest, sorted(known), n=1, cutoff=MIN_SIMILARITY)
     return prefix + closest[0] if closest else ""
-
-
-def _overridden(change: Change, dynamic: DynamicSetting) -> Change:
-    """The command has placeholders, so that it is the same for all brokers."""
-    scope = "a cluster-wide dynamic setting" if dynamic.is_cluster_wide else "a dynamic setting"
-    note = f"{scope} keeps it at {dynamic.value or HIDDEN}"
-    value = f"[{change.new}]" if "," in change.new else change.new
-    action = f"--add-config {quoted(f'{change.name}={value}')}"
-    if dynamic.name != change.name:
-        note = f"{scope} applies instead: {dynamic.name}={dynamic.value}"
-        action = f"--delete-config {quoted(dynamic.name)}"
-    entity = "--entity-default" if dynamic.is_cluster_wide else "--entity-name {id}"
-    command = f"kafka-configs.sh {{connection}} --alter --entity-type brokers {entity} {action}"
-    return replace(change, note=note, status=Status.NO_EFFECT, command=command)
-
-
-def _winning_synonym(name: str, upcoming: NextSettings) -> str:
-    """Return the setting that applies instead of this one at the next start, if there is one."""
-    winner = next((other for other in synonyms_of(name) if upcoming.has(other)), name)
-    return "" if winner == name else winner
 
 
 # After the restart

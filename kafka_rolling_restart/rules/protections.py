@@ -121,8 +121,5 @@ def as_if_intact(running: RunningSettings, recorded: LostSettings) -> RunningSet
     return replace(running, overridden_by=applied, discarded={})
 
 
-def find_still_lost(recorded: LostSettings, running: RunningSettings | Unreadable) -> LostSettings:
-    """Return what is not known to be repaired."""
-    if isinstance(running, Unreadable):
-        return recorded.without({AUTHORIZER}) if running.has_authorizer else recorded
+def find_still_lost(recorded: LostSettings, running: RunningSettings) -> LostSettings:
     return find_lost_at_start(as_if_intact(running, recorded), running)

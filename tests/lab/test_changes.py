@@ -2,12 +2,23 @@
 
 import json
 import re
+import time
 
 import pytest
 from kafka.admin import ConfigResource, ConfigResourceType
 
-from .cache import on_labs
+from tests.support.clusters.lab_edits import edit, run, set_dynamic
+from tests.support.clusters.old_records import (
+    RECORDS,
+    count_records_after_election,
+    produce_old_records,
+)
 
+from .cache import on_labs
+from .kafka_tools import run_kafka_tool
+from .kraft import KraftLab
+
+RETENTION_CHECK_S = 3
 ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
 
 
@@ -94,6 +105,31 @@ class TestEdits:
             "num.partitions": "no effect",
         }
         assert len(re.findall(r"on brokers 1-3: .*\[setting-changes\]", result.output)) == 6
+
+
+class EagerRetentionLab(KraftLab):
+    def _settings_of(self, node, roles):
+        return super()._settings_of(node, roles) | {
+            "log.initial.task.delay.ms": 0,
+            "log.retention.check.interval.ms": RETENTION_CHECK_S * 1000,
+        }
+
+
+def test_command_for_an_overridden_retention_keeps_every_record_if_it_is_run_at_once(boot):
+    """The brokers have started with Kafka's 7 days, and the records are 10 days old."""
+    lab = boot(EagerRetentionLab, version="3.9", controllers=1)
+    set_dynamic(lab, {"log.retention.ms": "2592000000"})
+    produce_old_records(lab)
+    edit(lab.hosts, "", "log.retention.hours=1440\n")
+    pids = lab.pids()
+
+    (command,) = re.findall(r"To change that: `(.*)`", run(lab, "--dry-run").output)
+    run_kafka_tool(lab, command)
+    time.sleep(RETENTION_CHECK_S * 3)
+
+    assert count_records_after_election(lab) == RECORDS
+    assert lab.pids() == pids
+    assert "no effect" not in run(lab, "--dry-run").output
 
 
 def warnings_about_min_isr_3(lab):

@@ -125,7 +125,7 @@ def test_discard_that_deletes_no_record_holds_later_runs_until_its_steps_are_fol
 def test_key_store_that_is_gone_stops_the_roll_and_the_log_names_it(boot):
     lab = boot(KraftLab, version="3.9", controllers=1)
     host = lab.hosts[0]
-    original = lab.authority.issue("renewed", host.address)
+    original = lab.authority.issue("broker-1", host.address)
     store = shutil.copy(original, host.directory / "dynamic.pem")
     set_dynamic(lab, {KEY_STORE: store}, broker_id=1)
     store.unlink()

@@ -8,6 +8,7 @@ should replace another. Each line is a test ID below ``tests/``.
 CLAIMS = """
 # The plan shows what will change, and a lost line is refused
 lab/test_changes.py::TestEdits::test_plan_lists_every_edited_setting[version:4.1-controllers:1]
+lab/test_changes.py::test_command_for_an_overridden_retention_keeps_every_record_if_it_is_run_at_once
 lab/test_lost_lines.py::test_roll_is_refused_until_a_deleted_setting_is_restored
 # Every stop and start is verified
 lab/test_daily.py::TestZooKeeper::test_one_broker_at_a_time_is_restarted_and_no_write_is_refused

@@ -110,9 +110,8 @@ def _lasting_incidents(roll: Roll, ended_by: EndedBy) -> list[Incident]:
 def _with_stored_settings(roll: Roll, outcome: Outcome) -> Outcome:
     """Make sure that later runs know of the settings that this run saw a node lose, or say that
     they will not. The message about a loss of data already does."""
-    if roll.data_losses or all(
-        item.kind is not Kind.UNPROTECTED for item in roll.progress.incidents
-    ):
+    has_incident = any(incident.kind is Kind.UNPROTECTED for incident in outcome.incidents)
+    if not has_incident or not roll.touched or roll.data_losses:
         return outcome
     store_losses(roll)
     if roll.marker.is_stored:

@@ -112,8 +112,8 @@ CHECK_STATUS = (
 )
 # A run with an empty plan prints no resume command.
 RUN_AGAIN = (
-    "After these steps, run the same command again as the resume command. It checks that traffic, "
-    "and clears the record of the lockout"
+    "After these steps, wait until every broker is back. Then run the same command again as the "
+    "resume command. It checks that traffic, and clears the record of the lockout"
 )
 # The order of the commands; within each group, it is that of the plan.
 URGENCY = (
@@ -316,8 +316,11 @@ def _outcome_if_all_up(
         return Outcome(status, message, code, resume_step=step)
     commands = (resume([broker.id for broker in final.incomplete]),)
     if has_steps:
-        when = "After these steps" + (", and in the next window" if code == "window-over" else "")
-        step = f"{when}, resume the roll with the command below{_describe_repeats(final, 'It')}"
+        when = "In the next window," if code == "window-over" else "Then"
+        step = (
+            f"After these steps, wait until every broker is back in the cluster. {when} resume the "
+            f"roll with the command below{_describe_repeats(final, 'It')}"
+        )
         return Outcome(status, f"{ended_by}{state}", code, commands, resume_step=step)
     when = "In the next window" if code == "window-over" else "To restart the remaining brokers"
     repeats = _describe_repeats(final, "The command below")

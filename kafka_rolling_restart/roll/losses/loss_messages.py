@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 
 from kafka_rolling_restart.errors import BrokerDown
-from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place, as_sentences
 from kafka_rolling_restart.model.broker import Broker, counted, names
 from kafka_rolling_restart.model.changes import DataLoss, LossKind, LostLine
 from kafka_rolling_restart.registry.base import Registry, tool_options
@@ -14,7 +14,14 @@ from kafka_rolling_restart.roll.losses.disk_steps import (
     require_mounts,
 )
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.trouble.lost_settings import FIND_CAUSE, NOT_RECORDED, write_lines
+from kafka_rolling_restart.roll.trouble.lost_settings import (
+    FIND_CAUSE,
+    NOT_RECORDED,
+    correct_before_run,
+    keep_edited_counts,
+    write_lines,
+)
+from kafka_rolling_restart.rules.discards import RejectedCount
 from kafka_rolling_restart.rules.hazards import (
     DELETE_TIERED_TOPICS,
     LOG_DIRS,
@@ -62,25 +69,25 @@ def describe_replacement(signs: Signs, harms: Mapping[str, str]) -> str:
     return text
 
 
-def change_dynamic(lines: Sequence[LostLine]) -> str:
-    """Return the way to give up discarded settings on purpose. With eligible leader replicas, Kafka
-    does not allow deleting the cluster-wide min ISR."""
-    settings = " and ".join(lost.name for lost in lines)
-    return f"set the dynamic {settings} to the new value with kafka-configs.sh"
-
-
-def describe_refusal(loss: DataLoss) -> str:
-    return f"the restart would LOSE DATA: {loss.reason}. {_restore(loss)}. {way_past(loss)}"
+def describe_refusal(roll: Roll, loss: DataLoss, counts: Sequence[RejectedCount]) -> str:
+    return as_sentences(
+        f"the restart would LOSE DATA: {loss.reason}",
+        _restore(loss),
+        keep_edited_counts(counts),
+        correct_before_run(roll),
+        way_past(loss),
+    )
 
 
 def _restore(loss: DataLoss) -> str:
     sentences = []
-    if loss.kind is LossKind.LOST_LINES:
-        sentences.append(_restore_file(loss))
     if discarded := [lost.line for lost in loss.lines if lost.is_dynamic]:
         if not loss.thread_counts:
             sentences.append(FIND_CAUSE)
+        # Without a known cause, the lines themselves keep the records.
         sentences.append(write_lines(loss.thread_counts or discarded))
+    if loss.kind is LossKind.LOST_LINES:
+        sentences.append(_restore_file(loss))
     return ". ".join(sentences)
 
 
@@ -92,12 +99,13 @@ def _restore_file(loss: DataLoss) -> str:
 
 
 def way_past(loss: DataLoss) -> str:
+    """Return how to make the change on purpose. Nobody intends a discard, so it has none."""
     if loss.kind is LossKind.LATE_DISK:
         return GIVE_UP_DISK
     if loss.kind is LossKind.EMPTY_BROKER:
         return "To accept the loss instead, start the broker as it is"
     if loss.kind is LossKind.DISCARDED_SETTINGS:
-        return f"If you intend the change, {change_dynamic(loss.lines)}"
+        return ""
     return _way_past_lost_lines([lost for lost in loss.lines if not lost.is_dynamic])
 
 
@@ -194,7 +202,7 @@ def data_loss_error(roll: Roll, nodes: Sequence[Broker]) -> BrokerDown:
     if not roll.marker.is_stored:
         sentences.append(NOT_RECORDED)
     sentences.append(way_past(losses[nodes[0]]))
-    text = ". ".join(sentences)
+    text = as_sentences(*sentences)
     return BrokerDown(text, code=LOSES_DATA, node_ids=incident.broker_ids, incidents=[incident])
 
 

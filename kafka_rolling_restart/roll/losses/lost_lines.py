@@ -124,7 +124,7 @@ def describe_refusal(
     """Return why a running broker must not be restarted with these settings, or ""."""
     discard = find_certain_discard(running, upcoming)
     loss = _find_loss(roll, running, upcoming, planned, discard, read_topics, is_before_stop=True)
-    return loss_messages.describe_refusal(loss) if loss else ""
+    return loss_messages.describe_refusal(roll, loss, discard.counts) if loss else ""
 
 
 def require_safe_stop(roll: Roll, node: Broker) -> None:

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import Refused, RegistryUnavailable
-from kafka_rolling_restart.incident import Incident, Kind
+from kafka_rolling_restart.incident import Incident, Kind, as_sentences
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.changes import LossKind, LostLine, RunningSettings, Unreadable
 from kafka_rolling_restart.output.report import Report
@@ -142,7 +142,7 @@ class RecordedLosses:
         ids = tuple(node.id for node in losses)
         incident = Incident(Kind.DATA_LOSS, LOSES_DATA, summary, ids, steps)
         incidents = with_recorded_fixes([incident], marker)
-        return Refused(". ".join(sentences), code=LOSES_DATA, incidents=incidents)
+        return Refused(as_sentences(*sentences), code=LOSES_DATA, incidents=incidents)
 
 
 def is_removed(registry: Registry, node: Broker) -> bool:

@@ -171,10 +171,10 @@ def _check_hosts(
     node's metrics do not show its process, add the one found on its host to ``readings``.
 
     Also check the hosts of nodes that an earlier run was restarting: its stop command may still
-    take effect there. For a controller with lost settings, only its host shows the repair."""
+    take effect there. For a node with lost settings, only its host may show the repair."""
     checked: dict[int, Readiness] = {}
     recorded = [record.node for record in roll.marker.lost_settings.values()]
-    nodes = [*roll.plan, *roll.marker.nodes, *(node for node in recorded if not node.is_broker)]
+    nodes = [*roll.plan, *roll.marker.nodes, *recorded]
     ids = dict.fromkeys(node.id for node in nodes if node.id in roll.hosts)
 
     def check_host(broker_id: int) -> None:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
+from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place, as_sentences
 from kafka_rolling_restart.model.broker import Broker, counted
 from kafka_rolling_restart.model.changes import LostLine, RunningSettings
 from kafka_rolling_restart.roll.roll import Roll
@@ -59,7 +59,28 @@ def write_lines(lines: Iterable[str]) -> str:
 
 def keep_dynamic(counts: Sequence[RejectedCount]) -> str:
     """Return the remedy for discarded settings."""
-    return write_lines(count.line for count in counts) if counts else FIND_CAUSE
+    if not counts:
+        return FIND_CAUSE
+    return as_sentences(write_lines(count.line for count in counts), keep_edited_counts(counts))
+
+
+def keep_edited_counts(counts: Sequence[RejectedCount]) -> str:
+    """Return how to get the counts that an operator has just written into the file, or ""."""
+    sentences = [
+        f"To get {count.at_start} instead, write that into every broker's file first, and then "
+        f"{'raise' if count.at_start > count.dynamic else 'lower'} the dynamic {count.name} to it "
+        "in steps of at most a factor of two"
+        for count in counts
+        if count.is_edited
+    ]
+    return as_sentences(*sentences)
+
+
+def correct_before_run(roll: Roll) -> str:
+    """Return what a refusal adds for an operator who expects the run itself to correct the file."""
+    if not roll.tasks.pre_stop and not roll.tasks.post_stop:
+        return ""
+    return "Correct the files before the run, which does not rely on a task or --while-stopped"
 
 
 def describe_fixes(node: Broker, lost: LostSettings, path: str = "") -> list[str]:

@@ -29,7 +29,8 @@ from kafka_rolling_restart.rules.controller_settings import (
     describe_lower_min_isr,
     describe_migration,
 )
-from kafka_rolling_restart.rules.discards import without_lost_overrides
+from kafka_rolling_restart.rules.discards import is_thread_count, without_lost_overrides
+from kafka_rolling_restart.rules.settings import find_override
 
 VERSION = re.compile(r"[\d.]*\d")
 
@@ -41,6 +42,9 @@ def with_changes(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readin
     """Record what each restart will change. Return what the preflight found on each host, with a
     problem added if the restart would lose data."""
     read_topics = cache(partial(read_topic_settings, roll.registry, roll.clock))
+    for node_id, host in ready.items():
+        if host.settings is not None:
+            roll.planned_settings[node_id] = host.settings
     judged = dict(ready)
     records = []
     for record in roll.progress.records:
@@ -50,8 +54,6 @@ def with_changes(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readin
         upgrade = _version_change(host)
         changes = [*upgrade, *find_certificate_changes(host.tls)]
         is_compared = False
-        if host.settings is not None:
-            roll.planned_settings[node.id] = host.settings
         warning = None
         if isinstance(running, RunningSettings):
             warning = find_discard_warning(running, host.settings)
@@ -89,8 +91,25 @@ def _version_change(host: Readiness) -> list[Change]:
 def _with_command(roll: Roll, node: Broker, change: Change) -> Change:
     if not change.command:
         return change
+    if _may_cause_discards(roll, node, change):
+        note = (
+            "write the new count into every broker's file before you change that setting, or the "
+            "other brokers may discard their dynamic settings at their next start"
+        )
+        return replace(change.with_note(note), command="")
     command = change.command.replace("--entity-name {id}", f"--entity-name {node.id}", 1)
     return replace(change, command=command.replace("{connection}", connection_options(roll), 1))
+
+
+def _may_cause_discards(roll: Roll, node: Broker, change: Change) -> bool:
+    """Return whether a cluster-wide thread count would get a value that some file may lack."""
+    if not roll.registry.is_kraft or not is_thread_count(change.name):
+        return False
+    running, _ = _settings_of(roll, node)
+    dynamic = running and find_override(change.name, running)
+    files = [roll.planned_settings.get(item.id) for item in roll.brokers.values() if item.is_broker]
+    counts = {file.values.get(change.name, "").strip() if file else "" for file in files}
+    return bool(dynamic and dynamic.is_cluster_wide) and counts != {change.new}
 
 
 def connection_options(roll: Roll) -> str:
@@ -165,7 +184,8 @@ def _report_not_compared(roll: Roll) -> None:
         if isinstance(running, RunningSettings):
             text += ", so a lost line shows only after a restart: the check on the host did not run"
         elif running.is_permanent:
-            text += f", so lost lines are not detected: {running.reason}"
+            exception = ", except for the authorizer" if running.has_authorizer else ""
+            text += f", so lost lines are not detected{exception}: {running.reason}"
         else:
             text += f": {running.reason}. A roll requests them again before each stop"
             roll.report.warn(text, code=CHANGES, is_urgent=roll.settings.dry_run)

@@ -23,6 +23,7 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import settings_of_all_brokers
 from kafka_rolling_restart.roll.trouble.lost_settings import (
     BROKEN,
+    correct_before_run,
     describe_discard,
     describe_fixes,
     describe_way_past,
@@ -124,10 +125,13 @@ def _find_before_stop(roll: Roll, node: Broker, upcoming: NextSettings | None) -
 def _find_on_controller(roll: Roll, node: Broker, file: NextSettings) -> LostSettings:
     if AUTHORIZER in file.names:
         return LostSettings()
-    brokers = filter(None, map(as_far_as_known, settings_of_all_brokers(roll).values()))
-    if _must_keep_authorizer(roll, node) or any(item.static.get(AUTHORIZER) for item in brokers):
-        return LostSettings((CONTROLLER_AUTHORIZER,))
-    return LostSettings()
+    is_needed = _must_keep_authorizer(roll, node) or _any_broker_has_authorizer(roll)
+    return LostSettings((CONTROLLER_AUTHORIZER,) if is_needed else ())
+
+
+def _any_broker_has_authorizer(roll: Roll) -> bool:
+    known = filter(None, map(as_far_as_known, settings_of_all_brokers(roll).values()))
+    return any(running.static.get(AUTHORIZER) for running in known)
 
 
 def _must_keep_authorizer(roll: Roll, controller: Broker) -> bool:
@@ -147,7 +151,8 @@ def _describe_refusal(
     if not node.is_broker and not upcoming.is_edited and not _must_keep_authorizer(roll, node):
         return ""  # the controllers may never have had an authorizer
     fixes = describe_fixes(node, lost, upcoming.path) if node.is_broker else []
-    return as_sentences(_describe_finding(node, lost), *fixes, describe_way_past(roll, lost))
+    finding = _describe_finding(node, lost)
+    return as_sentences(finding, *fixes, correct_before_run(roll), describe_way_past(roll, lost))
 
 
 def _describe_finding(node: Broker, lost: LostSettings) -> str:
@@ -165,7 +170,8 @@ def _describe_finding(node: Broker, lost: LostSettings) -> str:
 
 
 def record_before_start(roll: Roll, node: Broker, upcoming: NextSettings | None) -> None:
-    """Record what else a broker that is left stopped would lose, so that its steps restore it."""
+    """Record what a stopped node will lose by its file, because the run may end before the node is
+    back, or leave it stopped. The steps then restore that too."""
     _record(roll, node, _find_before_stop(roll, node, upcoming))
 
 

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from kafka_rolling_restart.errors import EndedEarly, Refused
 from kafka_rolling_restart.incident import Incident, as_sentences, with_summaries
 from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.roll.losses.recorded_losses import is_removed
 from kafka_rolling_restart.roll.marker import RecordedSettings
 from kafka_rolling_restart.roll.roll import Roll
@@ -139,35 +140,51 @@ def _require_pending(roll: Roll) -> None:
     raise error(with_summaries(incidents, evidence), code=BROKEN, incidents=incidents)
 
 
+def clear_if_repaired(roll: Roll, node: Broker, running: RunningSettings) -> None:
+    """Judge the record of a broker that has just started, if it has one."""
+    if record := roll.marker.lost_settings.get(node.id):
+        _update(roll, record, find_still_lost(record.lost, running))
+
+
 def _end_repaired(roll: Roll) -> None:
-    for node_id, record in roll.marker.lost_settings.items():
-        lost = _find_still_lost(roll, record)
-        if lost.lines:
-            roll.marker.update_lost_settings(node_id, lost)
-        else:
-            roll.marker.remove_lost_settings(node_id)
-            if node_id not in roll.repaired_ids:  # the marker is read again with the lock
-                roll.repaired_ids.add(node_id)
-                roll.report.say(f"{_describe(record)}. That has been resolved")
+    for record in roll.marker.lost_settings.values():
+        _update(roll, record, _find_still_lost(roll, record))
+
+
+def _update(roll: Roll, record: RecordedSettings, still_lost: LostSettings) -> None:
+    node = record.node
+    if still_lost.lines:
+        roll.marker.update_lost_settings(node.id, still_lost)
+        return
+    roll.marker.remove_lost_settings(node.id)
+    if node.id not in roll.repaired_ids:  # the marker is read again with the lock
+        roll.repaired_ids.add(node.id)
+        roll.report.say(f"{node} had lost {name_lines(record.lost.lines)}. That has been resolved")
 
 
 def _find_still_lost(roll: Roll, record: RecordedSettings) -> LostSettings:
     node = record.node
     if not node.is_broker:
-        is_over = node.id not in roll.brokers or _runs_with_line(roll, roll.brokers[node.id])
+        is_over = node.id not in roll.brokers or AUTHORIZER in _lines_read_by(roll, node.id)
         return LostSettings(() if is_over else (CONTROLLER_AUTHORIZER,))
     if roll.registry.observe([node.id])[node.id].is_absent:
         return LostSettings() if is_removed(roll.registry, node) else record.lost
-    return find_still_lost(record.lost, request_settings(roll.registry, roll.clock, node))
+    running = request_settings(roll.registry, roll.clock, node)
+    if isinstance(running, RunningSettings):
+        return find_still_lost(record.lost, running)
+    restored = {AUTHORIZER} if running.has_authorizer else set()
+    if running.is_permanent:
+        restored |= _lines_read_by(roll, node.id) & {lost.name for lost in record.lost.static}
+    return record.lost.without(restored)
 
 
-def _runs_with_line(roll: Roll, controller: Broker) -> bool:
-    """The tool does not query a controller, so the last check of its file must show that."""
-    host = roll.hosts.get(controller.id)
+def _lines_read_by(roll: Roll, node_id: int) -> set[str]:
+    """For a node that does not report its settings, return the names in its file as of the last
+    check on its host, unless its process is older than that file."""
+    host = roll.hosts.get(node_id)
     file = host.last_configuration.settings if host else None
-    if file is None or AUTHORIZER not in file.names:
-        return False
-    return controller in roll.done or not file.is_edited
+    is_restarted = any(node.id == node_id for node in roll.done)
+    return file.names if file and (is_restarted or not file.is_edited) else set()
 
 
 def _describe(record: RecordedSettings) -> str:

@@ -42,8 +42,10 @@ from kafka_rolling_restart.roll.running_settings import ATTEMPTS, request_settin
 from kafka_rolling_restart.roll.verify.changes import report_applied_changes
 from kafka_rolling_restart.roll.verify.discards import CHANGES
 from kafka_rolling_restart.roll.verify.protections import check_started_broker, record_before_start
+from kafka_rolling_restart.roll.verify.recorded_settings import clear_if_repaired
 from kafka_rolling_restart.rules.discards import find_actual_discard
 from kafka_rolling_restart.rules.protections import as_far_as_known
+from kafka_rolling_restart.rules.settings import AUTHORIZER
 
 MEMBERSHIP_POLL_S = 3.0
 OFFSETS_POLL_S = 0.5
@@ -115,16 +117,24 @@ class RejoinCheck:
         with self._lock:
             if self._is_left_stopped:  # a task may have started it again
                 keep_stopped(self._roll, self._node)
-            elif self._old_settings:
-                file = self._next_settings = read_file(self._roll, self._node)
-                loss = file and find_loss_in_file(self._roll, self._node, self._old_settings, file)
-                if loss:
-                    self._leave_unstarted(loss)
+            elif self._judges_settings or self._has_authorizer_line:
+                self._check_file()
             self.raise_if_left_stopped()
 
-    def _leave_unstarted(self, loss: DataLoss) -> None:
-        record_before_start(self._roll, self._node, self._next_settings)
-        leave_stopped(self._roll, self._node, loss)
+    @property
+    def _has_authorizer_line(self) -> bool:
+        planned = self._roll.planned_settings.get(self._node.id)
+        return planned is not None and planned.has(AUTHORIZER)
+
+    def _check_file(self) -> None:
+        roll = self._roll
+        node = self._node
+        file = self._next_settings = read_file(roll, node)
+        record_before_start(roll, node, file)
+        if file is None or self._old_settings is None:
+            return
+        if loss := find_loss_in_file(roll, node, self._old_settings, file):
+            leave_stopped(roll, node, loss)
 
     def note_mounts(self) -> None:
         """Call this right before --reboot."""
@@ -136,7 +146,7 @@ class RejoinCheck:
         if loss := wait_for_disks(self._roll, self._node):
             with self._lock:
                 if not self._is_left_stopped:
-                    self._leave_unstarted(loss)
+                    leave_stopped(self._roll, self._node, loss)
 
     def require_disks(self, failure: BrokerDown) -> None:
         """After a failed start, raise `BrokerDown` with the steps for a disk that is missing."""
@@ -146,7 +156,7 @@ class RejoinCheck:
             ):
                 finding = failure.finding or str(failure)  # without the advice to start it
                 self._roll.report.warn(finding, code=failure.code)
-                self._leave_unstarted(loss)
+                leave_stopped(self._roll, self._node, loss)
                 self.raise_if_left_stopped()
 
     def end_cancelled(self, restart: BrokerRestart) -> None:
@@ -338,6 +348,7 @@ class RejoinCheck:
             self._has_reported_changes = True
             if self._old_settings:
                 report_applied_changes(self._roll, self._node, self._old_settings, process.settings)
+            clear_if_repaired(self._roll, self._node, process.settings)
             check_started_broker(self._roll, self._node, process.settings, is_stopped)
 
     def _wait_for_data_check(self, process: _Process) -> None:

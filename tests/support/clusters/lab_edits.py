@@ -1,6 +1,7 @@
 """Edit the settings of a lab, and roll it with a command line from the manual."""
 
 import shlex
+import shutil
 import time
 
 from tests.lab.command import run_printed_command
@@ -53,7 +54,8 @@ def set_many_dynamic_settings(lab):
     }
     set_dynamic(lab, cluster_wide)
     for host in lab.hosts:
-        store = lab.authority.issue(f"renewed-{host.id}", host.address)
+        store = host.directory / "dynamic.pem"
+        shutil.copy(lab.authority.issue(f"broker-{host.id}", host.address), store)
         own = {
             "listener.name.plaintext.max.connections": "4000",
             "listener.name.plaintext.num.network.threads": "3",

@@ -2,6 +2,7 @@
 if they went missing."""
 
 import subprocess
+from dataclasses import replace
 
 import pytest
 
@@ -284,12 +285,78 @@ def test_edit_overridden_by_a_synonym_has_no_effect():
     assert change.status == Status.NO_EFFECT
     assert change.is_risky is False
 
-    old = running_settings(
-        {RETENTION_HOURS: "9"},
-        log_retention_ms=DynamicSetting(RETENTION_MS, "5", is_cluster_wide=False),
-    )
-    (change,) = compare(old, next_settings({RETENTION_HOURS: "1"}))
-    assert change.command.endswith("--delete-config log.retention.ms")
+
+THIRTY_DAYS = "2592000000"
+
+
+def overridden(dynamic, old, new, version="3.9.1"):
+    """Return the changes of a file under one cluster-wide setting, such as "log.roll.ms=5"."""
+    name, _, value = dynamic.partition("=")
+    setting = DynamicSetting(name, value, is_cluster_wide=True)
+    upcoming = replace(next_settings(new), version=version)
+    return compare(running_settings(old, **{name: setting}), upcoming)
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "expected"),
+    [
+        (RETENTION_HOURS, "1440", f"{RETENTION_MS}=5184000000"),
+        (RETENTION_HOURS, "-1", f"{RETENTION_MS}=-1"),
+        ("log.retention.minutes", "86400", f"{RETENTION_MS}=5184000000"),
+        (RETENTION_MS, "5184000000", f"{RETENTION_MS}=5184000000"),
+        ("log.roll.hours", "2", "log.roll.ms=7200000"),
+    ],
+)
+def test_command_sets_the_dynamic_synonym_in_its_own_unit(name, value, expected):
+    (change,) = overridden(f"{synonyms_of(name)[0]}={THIRTY_DAYS}", {}, {name: value})
+
+    assert change.command.endswith(f"--entity-default --add-config {expected}")
+
+
+def test_line_that_writes_down_the_dynamic_value_in_another_unit_is_no_news():
+    assert overridden(f"{RETENTION_MS}={THIRTY_DAYS}", {}, {RETENTION_HOURS: "720"}) == []
+
+
+@pytest.mark.parametrize(
+    ("dynamic", "old", "new", "words"),
+    [
+        (f"{RETENTION_MS}={THIRTY_DAYS}", {}, {RETENTION_HOURS: "168"}, DELETES),
+        # longer than the old line, but shorter than what applies
+        (f"{RETENTION_MS}=-1", {RETENTION_HOURS: "24"}, {RETENTION_HOURS: "720"}, DELETES),
+        (f"{CLEANUP_POLICY}=compact", {}, {CLEANUP_POLICY: "compact,delete"}, DELETES),
+        (f"{MIN_ISR}=2", {MIN_ISR: "2"}, {MIN_ISR: "1"}, "FEWER COPIES"),
+        (f"{MIN_ISR}=2", {MIN_ISR: "2"}, {MIN_ISR: "3"}, "enough replicas"),
+        (
+            f"{RETENTION_MS}=5",
+            {RETENTION_MS: "9"},
+            {RETENTION_MS: "9", RETENTION_HOURS: "1"},
+            "takes precedence",
+        ),
+    ],
+)
+def test_overridden_edit_that_would_do_harm_has_no_command(dynamic, old, new, words):
+    (change,) = overridden(dynamic, old, new)
+
+    assert (change.status, change.command) == (Status.NO_EFFECT, "")
+    assert words in change.note
+
+
+@pytest.mark.parametrize(
+    ("version", "lines", "has_command"),
+    [
+        ("3.7.1", {RETENTION_HOURS: "720"}, False),
+        ("3.8.0", {RETENTION_HOURS: "-1"}, False),
+        ("7.4.0-ccs", {RETENTION_HOURS: "720"}, False),
+        ("3.7.2", {RETENTION_HOURS: "720"}, True),
+        ("3.7.1", {RETENTION_HOURS: "168"}, True),
+        ("3.7.1", {RETENTION_MS: THIRTY_DAYS}, True),
+    ],
+)
+def test_no_command_lets_an_old_kafka_reset_its_retention(version, lines, has_command):
+    (change,) = overridden("log.roll.ms=5", lines, lines | {"log.roll.ms": "9"}, version)
+
+    assert bool(change.command) is has_command
+    assert ("KAFKA-17584" in change.note) is not has_command
 
 
 @pytest.mark.parametrize(

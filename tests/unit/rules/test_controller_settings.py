@@ -126,6 +126,17 @@ def test_only_a_lower_cluster_wide_min_isr_warns(dynamic_value, is_cluster_wide,
     assert text.rpartition(f"--add-config {MIN_ISR}=")[2].rstrip("`") == advised
 
 
+def test_min_isr_has_no_command_that_lets_an_old_kafka_reset_its_retention():
+    dynamic = {MIN_ISR: DynamicSetting(MIN_ISR, "1", is_cluster_wide=True)}
+    lines = {MIN_ISR: "2", "log.retention.hours": "720"}
+    broker = (RunningSettings(lines, overridden_by=dynamic), NextSettings(lines, version="3.3.2"))
+
+    text = describe_lower_min_isr([broker], "OPTIONS")
+
+    assert "KAFKA-17584" in text
+    assert "--add-config" not in text
+
+
 def test_manual_lists_every_setting():
     for_controllers, _, for_both = page("controllers.rst").partition("**Both roles need**")
 

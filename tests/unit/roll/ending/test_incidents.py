@@ -91,7 +91,10 @@ def test_isolation_is_open_during_the_wait_and_its_steps_come_before_the_resume_
     assert during_wait.steps == (END_THIS_RUN, *at_end.steps)
     assert f": {at_end.summary}. The cluster was not healthy" in world.ending.message
     assert "command below" not in world.ending.message
-    assert world.ending.steps[-1].startswith("# 5. After these steps, resume the roll")
+    assert world.ending.steps[-1].startswith(
+        "# 5. After these steps, wait until every broker is back"
+    )
+    assert "Then resume the roll" in world.ending.steps[-1]
     assert world.console.lines[-1] == f"{world.ending.commands[0]}\n"
 
 

@@ -59,6 +59,42 @@ def test_edited_thread_count_is_refused_and_not_called_ineffective():
     assert "no effect" not in world.output
 
 
+@pytest.mark.parametrize("dynamic", [RETENTION, {}])
+def test_refusal_says_how_to_get_an_edited_count_and_never_to_change_the_retention(dynamic):
+    world = cluster(dynamic | RAISED, lines=RAISED)
+    world.edit({FETCHERS: "16"})
+
+    refusal = world.refusal()
+
+    assert f"every broker's file first, and then raise the dynamic {FETCHERS} to it" in refusal
+    assert "set the dynamic" not in refusal
+    world.dynamic[FETCHERS] = "16"
+    assert world.run_cli().exit_code == 0
+
+
+def test_refusal_has_no_such_advice_for_an_unedited_count():
+    assert "in steps" not in cluster(lines={FETCHERS: "1"}).refusal()
+
+
+@pytest.mark.parametrize(("ids", "has_command"), [([1], False), ([1, 2, 3], True)])
+def test_command_for_a_thread_count_needs_that_count_in_every_file(ids, has_command):
+    world = cluster({FETCHERS: "2"})
+    world.edit({FETCHERS: "4"}, ids)
+
+    assert world.run_cli().exit_code == 0
+    assert (f"--add-config {FETCHERS}=4" in world.output) is has_command
+    assert ("into every broker's file before" in world.output) is not has_command
+
+
+@pytest.mark.parametrize("dynamic", [RETENTION, {}])
+@pytest.mark.parametrize("post_stop", [UPGRADE, None])
+def test_refusal_says_that_a_command_of_the_run_comes_too_late(dynamic, post_stop):
+    world = cluster(dynamic | RAISED, post_stop=post_stop)
+    world.edit_while_stopped(RAISED)
+
+    assert ("Correct the files before the run" in world.refusal()) is bool(post_stop)
+
+
 def test_edited_thread_count_is_not_called_ineffective_if_the_settings_may_survive():
     world = cluster(lines=RAISED, version="4.1.1")
     world.has_snapshot = True

@@ -1,13 +1,15 @@
 """A job that is run again must not take a lost protection or a discard to another node."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 
 from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
 from kafka_rolling_restart.incident import Kind
+from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.roll.verify import recorded_settings
+from tests.simulation.schedule import TaskBehaviour
 from tests.support.effort import effort
 from tests.support.worlds.file_world import UPGRADE
 from tests.support.worlds.settings_world import AUTHORIZER, FETCHERS, SettingsWorld
@@ -63,9 +65,10 @@ class Fault:
     version: str = "3.9.1"
     can_read_files: bool = True
     has_acl: bool = True
+    command: TaskBehaviour = UPGRADE
 
     def world(self, tmp_path):
-        world = SettingsWorld(LINE, version=self.version, post_stop=UPGRADE)
+        world = SettingsWorld(LINE, version=self.version, post_stop=self.command)
         world.metrics_path = tmp_path / "roll.prom"
         world.can_read_files = self.can_read_files
         world.has_acl = self.has_acl
@@ -258,6 +261,59 @@ def test_confirmed_plan_does_not_accept_the_loss_of_a_line_that_it_saw_restored(
     assert world.run_job().status == ExitStatus.ENDED_EARLY
     assert world.running_without(AUTHORIZER) == [2]
     assert world.lock.marker
+
+
+def test_line_is_recorded_although_the_broker_is_not_back_in_time(tmp_path):
+    world = FAULTS["a command drops the line"].world(tmp_path)
+    server = world.servers[0]
+    server.behaviour = replace(server.behaviour, registers_after_s=900)
+
+    outcome = world.run_job("--unhealthy-time-limit=120")
+
+    assert outcome.status == ExitStatus.BROKER_DOWN
+    assert f"Restore {AUTHORIZER}=StandardAuthorizer in" in outcome.steps[0].text
+    world.clock.sleep(1000)
+    assert world.run_job("--order=oldest-first").status == ExitStatus.REFUSED
+
+
+def test_controller_is_recorded_although_its_command_has_failed(tmp_path):
+    fault = replace(FAULTS["on controllers"], command=replace(UPGRADE, fails=True))
+    world = fault.world(tmp_path)
+
+    assert world.run_job("--roles=controllers").incidents
+    assert world.run_job(*only_the_others(world, fault, 0)).status == ExitStatus.REFUSED
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_line_that_the_start_writes_again_is_not_lost(fails, tmp_path):
+    fault = replace(FAULTS["a command drops the line"], command=replace(UPGRADE, fails=fails))
+    world = fault.world(tmp_path)
+    world.registry.running_settings = lambda _node_id: RunningSettings(LINE)
+
+    outcome = world.run_job("--broker-ids=1")
+
+    assert (outcome.code, outcome.incidents) == ("task-failed" if fails else "done", ())
+    assert not world.lock.marker
+
+
+@pytest.mark.parametrize("is_by_hand", [False, True])
+def test_without_the_acl_the_file_shows_the_repair_of_other_lines(is_by_hand, tmp_path):
+    lines = LINE | {"min.insync.replicas": "2"}
+    world = SettingsWorld(lines, post_stop=UPGRADE)
+    world.metrics_path = tmp_path / "roll.prom"
+    world.has_acl = False
+    world.edit_while_stopped(dict.fromkeys(lines))
+    world.run_job()
+    world.edit_while_stopped({})
+    restore_line(world, [1])
+    world.restart_by_hand(1)
+    assert "min.insync.replicas" in world.run_job("--broker-ids=2").line
+
+    world.edit(lines)
+    if is_by_hand:
+        world.restart_by_hand(1)
+
+    assert world.run_job("--broker-ids=2" if is_by_hand else "--broker-ids=1,2").code == "done"
 
 
 def test_last_message_says_if_the_record_could_not_be_written(tmp_path):
