@@ -42,6 +42,8 @@ def compare(
     """Return the edits that the next start will read, in the order of their names. With
     ``is_upgrade``, that start runs another version of Kafka."""
     changes = []
+    # A command that applies an edit reaches the Kafka that is still running.
+    for_running = replace(upcoming, version="") if is_upgrade else upcoming
     harmful_old_lines = find_harmful_old_lines(running, upcoming) if is_upgrade else set()
     for name in sorted(upcoming.names.union(running.static)):
         if name in upcoming.repeated and upcoming.is_edited:
@@ -52,7 +54,7 @@ def compare(
         if name in harmful_old_lines:
             change = _describe_ignored_address(name, upcoming)
         elif name not in upcoming.unknown:
-            change = _compare_setting(name, running, upcoming)
+            change = _compare_setting(name, running, for_running)
         elif name not in running.static:
             change = _describe_unknown(name, upcoming)
         else:

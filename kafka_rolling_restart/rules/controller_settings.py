@@ -105,7 +105,9 @@ def _begins_migration(running: RunningSettings | None, upcoming: NextSettings) -
     return old(MIGRATION).lower() != "true" if running else upcoming.is_edited
 
 
-def describe_lower_min_isr(brokers: Iterable[BrokerSettings], connection: str) -> str:
+def describe_lower_min_isr(
+    brokers: Iterable[BrokerSettings], connection: str, is_upgrade: bool = False
+) -> str:
     """Return a warning if a cluster-wide min ISR is lower than that of the files, or "".
     ``connection`` has the options with which Kafka's tools reach the cluster."""
     values = []
@@ -119,7 +121,8 @@ def describe_lower_min_isr(brokers: Iterable[BrokerSettings], connection: str) -
         in_cluster = (dynamic.value or "").strip()
         if in_file.isdecimal() and in_cluster.isdecimal() and int(in_cluster) < int(in_file):
             values.append((int(in_file), int(in_cluster)))
-        resets_retention |= may_reset_retention(running, upcoming.version if upcoming else "")
+        running_version = upcoming.version if upcoming and not is_upgrade else ""
+        resets_retention |= may_reset_retention(running, running_version)
     if not values:
         return ""
     intended, actual = min(values)

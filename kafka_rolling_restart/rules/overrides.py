@@ -25,8 +25,8 @@ RESETS_RETENTION = re.compile(
     r"[0-2]\.|3\.[0-6]\.|3\.7\.[01]\b|3\.8\.0|([3-6]\.\d+|7\.[0-8])\.\d+-c"
 )
 SET_RETENTION_FIRST = (
-    "first set the dynamic log.retention.ms to your retention time, which this Kafka would "
-    "otherwise reset to 7 days (KAFKA-17584)"
+    "first set the dynamic log.retention.ms to your retention time, which a Kafka before 3.7.2 or "
+    "3.8.1 would otherwise reset to 7 days (KAFKA-17584)"
 )
 
 
@@ -41,7 +41,8 @@ def as_dynamic_value(name: str, value: str) -> str:
 def describe_override(
     change: Change, dynamic: DynamicSetting, running: RunningSettings, upcoming: NextSettings
 ) -> Change:
-    """The command has placeholders, so that it is the same for all brokers."""
+    """The command has placeholders, so that it is the same for all brokers. The version in
+    ``upcoming`` must be that of the running broker, or else empty."""
     scope = "a cluster-wide dynamic setting" if dynamic.is_cluster_wide else "a dynamic setting"
     note = f"{scope} keeps it at {dynamic.value or '(hidden)'}"
     if dynamic.name != change.name:
@@ -70,9 +71,17 @@ def _find_obstacle(
         return f"without that setting, {harm}"
     if change.name == MIN_ISR:  # a lower one is a harm
         return "before you raise that setting, check that every topic has enough replicas"
+    if change.name == "unclean.leader.election.enable" and change.new.lower() == "true":
+        return "without that setting, acknowledged records can be LOST in an election"
+    if change.name == "message.max.bytes" and _is_lower(change.new, dynamic.value or ""):
+        return "without that setting, larger records will be REJECTED"
     if LOG_SETTING.match(change.name) and may_reset_retention(running, upcoming.version):
         return f"to change that setting, {SET_RETENTION_FIRST}"
     return ""
+
+
+def _is_lower(first: str, second: str) -> bool:
+    return first.isdecimal() and second.isdecimal() and int(first) < int(second)
 
 
 def find_winning_synonym(name: str, upcoming: NextSettings) -> str:
@@ -82,12 +91,11 @@ def find_winning_synonym(name: str, upcoming: NextSettings) -> str:
 
 
 def may_reset_retention(running: RunningSettings, version: str) -> bool:
-    """Return whether a dynamic change of any log setting may shorten a retention time that the
+    """Return whether a dynamic change of any log setting may reset a retention time that the
     broker has read in hours or minutes. The ``version`` is "" if it is unknown."""
     old, _ = in_effect(running, NextSettings())
     name = next((name for name in RETENTION_MS if old(name)), "log.retention.ms")
     if name == "log.retention.ms" or "log.retention.ms" in running.overridden_by:
         return False
-    retention = as_dynamic_value(name, old(name))
-    is_longer = not retention.isdecimal() or int(retention) > DEFAULT_RETENTION_MS
-    return is_longer and (not version or bool(RESETS_RETENTION.match(version)))
+    is_default = as_dynamic_value(name, old(name)) == str(DEFAULT_RETENTION_MS)
+    return not is_default and (not version or bool(RESETS_RETENTION.match(version)))

@@ -178,8 +178,8 @@ def read_file(roll: Roll, node: Broker) -> NextSettings | None:
     is_unchecked = configuration.settings is None and configuration.why_unchecked
     if is_unchecked and node.id in roll.planned_settings:
         text = (
-            "its properties file could not be checked after its stop, so its settings are "
-            f"compared only once it is back: {configuration.why_unchecked}"
+            "its properties file could not be checked after its stop, so a lost line shows "
+            f"only once it is back: {configuration.why_unchecked}"
         )
         roll.warn_once(
             text, roll.label(node), code="configuration-unchecked", key=f"file {node.id}"

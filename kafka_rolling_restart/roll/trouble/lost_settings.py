@@ -80,7 +80,10 @@ def correct_before_run(roll: Roll) -> str:
     """Return what a refusal adds for an operator who expects the run itself to correct the file."""
     if not roll.tasks.pre_stop and not roll.tasks.post_stop:
         return ""
-    return "Correct the files before the run, which does not rely on a task or --while-stopped"
+    return (
+        "Correct the files before the run, because the plan cannot know what a task or "
+        "--while-stopped will write"
+    )
 
 
 def describe_fixes(node: Broker, lost: LostSettings, path: str = "") -> list[str]:
@@ -93,6 +96,14 @@ def describe_fixes(node: Broker, lost: LostSettings, path: str = "") -> list[str
     elif lost.static:
         lines = " and ".join(item.line for item in lost.static)
         fixes.append(f"Restore {lines} in {path or f'the properties file of {node}'}")
+    return fixes
+
+
+def describe_lasting_fixes(node: Broker, lost: LostSettings, path: str = "") -> list[str]:
+    """Like `describe_fixes`, for a node that has lost its settings during a restart."""
+    fixes = describe_fixes(node, lost, path)
+    if fixes and (lost.static or lost.counts):
+        fixes[-1] += f". {CORRECT_SOURCE}"
     return fixes
 
 
@@ -121,17 +132,23 @@ def describe_undoing(roll: Roll) -> str:
     )
 
 
-def protection_incident(roll: Roll, node: Broker, lost: LostSettings) -> Incident:
-    summary = with_harms(f"{node} was restarted WITHOUT {name_lines(lost.lines)}", lost.lines)
+def protection_incident(
+    roll: Roll, node: Broker, lost: LostSettings, is_absent: bool = False
+) -> Incident:
+    """The start command of an absent node is in the incident that reports it as down, if any."""
     planned = roll.planned_settings.get(node.id)
-    fixes = describe_fixes(node, lost, planned.path if planned else "")
-    if lost.static or lost.counts:
-        fixes[-1] += f". {CORRECT_SOURCE}"
-    stop, start = roll.commands_by_hand(node.id)
-    stop_text = f"Once the other nodes are healthy, stop {node}"
-    steps = (
-        *(Instruction(fix, place=Place.FIX) for fix in fixes),
-        Instruction(stop_text, stop, Place.RESTART, (node.id,)),
-        Instruction(f"Start {node} once its process has exited", start, Place.RESTART, (node.id,)),
-    )
-    return Incident(Kind.UNPROTECTED, BROKEN, summary, (node.id,), steps)
+    fixes = describe_lasting_fixes(node, lost, planned.path if planned else "")
+    steps = [Instruction(fix, place=Place.FIX) for fix in fixes]
+    if is_absent:
+        state = "is not in the cluster, and would run"
+        text = f"Start {node} if it is still stopped. If it started before that fix, restart it"
+        steps.append(Instruction(text))
+    else:
+        state = "was restarted"
+        stop, start = roll.commands_by_hand(node.id)
+        text = f"Once the other nodes are healthy, stop {node}"
+        steps.append(Instruction(text, stop, Place.RESTART, (node.id,)))
+        text = f"Start {node} once its process has exited"
+        steps.append(Instruction(text, start, Place.RESTART, (node.id,)))
+    summary = with_harms(f"{node} {state} WITHOUT {name_lines(lost.lines)}", lost.lines)
+    return Incident(Kind.UNPROTECTED, BROKEN, summary, (node.id,), tuple(steps))

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
 from kafka_rolling_restart.roll.marker import RecoveryMarker
-from kafka_rolling_restart.roll.trouble.lost_settings import describe_fixes
+from kafka_rolling_restart.roll.trouble.lost_settings import describe_lasting_fixes
 from kafka_rolling_restart.rules.availability import some_brokers
 from kafka_rolling_restart.rules.protections import LostSettings
 
@@ -48,5 +48,5 @@ def _restore_settings(marker: RecoveryMarker, ids: set[int]) -> list[str]:
     for node_id in sorted(ids):
         record = marker.lost_settings[node_id]
         lost = LostSettings(record.lost.static) if node_id in discarding_ids else record.lost
-        fixes += describe_fixes(record.node, lost)
+        fixes += describe_lasting_fixes(record.node, lost)
     return fixes

@@ -32,6 +32,7 @@ from kafka_rolling_restart.rules.controller_settings import (
 from kafka_rolling_restart.rules.discards import is_thread_count, without_lost_overrides
 from kafka_rolling_restart.rules.settings import find_override
 
+KAFKA = "Kafka"  # the name of the change of its version
 VERSION = re.compile(r"[\d.]*\d")
 
 
@@ -82,9 +83,9 @@ def _version_change(host: Readiness) -> list[Change]:
     installed = host.settings.version
     if host.process.has_new_jars:
         note = "its jars have changed since its start"
-        return [Change("Kafka", "(unknown)", installed, note, is_setting=False)]
+        return [Change(KAFKA, "(unknown)", installed, note, is_setting=False)]
     if running and VERSION.findall(installed)[:1] != [running]:
-        return [Change("Kafka", running, installed, is_setting=False)]
+        return [Change(KAFKA, running, installed, is_setting=False)]
     return []
 
 
@@ -127,7 +128,10 @@ def report_changes(roll: Roll) -> None:
     brokers = [_settings_of(roll, node) for node in roll.plan if node.is_broker]
     if migration := describe_migration(brokers):
         roll.report.warn(migration, code=CHANGES, is_urgent=True)
-    lower_min_isr = describe_lower_min_isr(brokers, connection_options(roll)) if brokers else ""
+    changed = {change.name for record in roll.progress.records for change in record.changes}
+    lower_min_isr = ""
+    if brokers:
+        lower_min_isr = describe_lower_min_isr(brokers, connection_options(roll), KAFKA in changed)
     if lower_min_isr:  # not urgent: it lasts, so a cron job would send an email for every run
         roll.report.warn(lower_min_isr, code=CHANGES)
     else:

@@ -103,7 +103,11 @@ def find_incidents(roll: Roll) -> list[Incident]:
     stopped already restore its settings."""
     stopped_ids = {node.id for node in roll.data_losses}
     records = [record for record in _holding(roll) if record.node.id not in stopped_ids]
-    return [protection_incident(roll, record.node, record.lost) for record in records]
+    members = roll.registry.observe([record.node.id for record in records]) if records else {}
+    return [
+        protection_incident(roll, record.node, record.lost, members[record.node.id].is_absent)
+        for record in records
+    ]
 
 
 def _holding(roll: Roll) -> list[RecordedSettings]:

@@ -287,14 +287,15 @@ def test_edit_overridden_by_a_synonym_has_no_effect():
 
 
 THIRTY_DAYS = "2592000000"
+UNCLEAN = "unclean.leader.election.enable"
 
 
-def overridden(dynamic, old, new, version="3.9.1"):
+def overridden(dynamic, old, new, version="3.9.1", installed=""):
     """Return the changes of a file under one cluster-wide setting, such as "log.roll.ms=5"."""
     name, _, value = dynamic.partition("=")
     setting = DynamicSetting(name, value, is_cluster_wide=True)
-    upcoming = replace(next_settings(new), version=version)
-    return compare(running_settings(old, **{name: setting}), upcoming)
+    upcoming = replace(next_settings(new), version=installed or version)
+    return compare(running_settings(old, **{name: setting}), upcoming, is_upgrade=bool(installed))
 
 
 @pytest.mark.parametrize(
@@ -326,6 +327,8 @@ def test_line_that_writes_down_the_dynamic_value_in_another_unit_is_no_news():
         (f"{CLEANUP_POLICY}=compact", {}, {CLEANUP_POLICY: "compact,delete"}, DELETES),
         (f"{MIN_ISR}=2", {MIN_ISR: "2"}, {MIN_ISR: "1"}, "FEWER COPIES"),
         (f"{MIN_ISR}=2", {MIN_ISR: "2"}, {MIN_ISR: "3"}, "enough replicas"),
+        ("message.max.bytes=5000000", {}, {"message.max.bytes": "1048588"}, "REJECTED"),
+        (f"{UNCLEAN}=false", {}, {UNCLEAN: "true"}, "LOST"),
         (
             f"{RETENTION_MS}=5",
             {RETENTION_MS: "9"},
@@ -346,6 +349,7 @@ def test_overridden_edit_that_would_do_harm_has_no_command(dynamic, old, new, wo
     [
         ("3.7.1", {RETENTION_HOURS: "720"}, False),
         ("3.8.0", {RETENTION_HOURS: "-1"}, False),
+        ("3.6.1", {RETENTION_HOURS: "24"}, False),
         ("7.4.0-ccs", {RETENTION_HOURS: "720"}, False),
         ("3.7.2", {RETENTION_HOURS: "720"}, True),
         ("3.7.1", {RETENTION_HOURS: "168"}, True),
@@ -357,6 +361,13 @@ def test_no_command_lets_an_old_kafka_reset_its_retention(version, lines, has_co
 
     assert bool(change.command) is has_command
     assert ("KAFKA-17584" in change.note) is not has_command
+
+
+def test_newer_kafka_that_is_only_installed_does_not_make_that_command_safe():
+    lines = {RETENTION_HOURS: "720"}
+    (change,) = overridden("log.roll.ms=5", lines, lines | {"log.roll.ms": "9"}, installed="3.9.1")
+
+    assert change.command == ""
 
 
 @pytest.mark.parametrize(

@@ -126,12 +126,13 @@ def test_only_a_lower_cluster_wide_min_isr_warns(dynamic_value, is_cluster_wide,
     assert text.rpartition(f"--add-config {MIN_ISR}=")[2].rstrip("`") == advised
 
 
-def test_min_isr_has_no_command_that_lets_an_old_kafka_reset_its_retention():
+@pytest.mark.parametrize(("installed", "is_upgrade"), [("3.3.2", False), ("3.9.1", True)])
+def test_min_isr_has_no_command_that_lets_an_old_kafka_reset_its_retention(installed, is_upgrade):
     dynamic = {MIN_ISR: DynamicSetting(MIN_ISR, "1", is_cluster_wide=True)}
     lines = {MIN_ISR: "2", "log.retention.hours": "720"}
-    broker = (RunningSettings(lines, overridden_by=dynamic), NextSettings(lines, version="3.3.2"))
+    broker = (RunningSettings(lines, overridden_by=dynamic), NextSettings(lines, version=installed))
 
-    text = describe_lower_min_isr([broker], "OPTIONS")
+    text = describe_lower_min_isr([broker], "OPTIONS", is_upgrade)
 
     assert "KAFKA-17584" in text
     assert "--add-config" not in text

@@ -5,18 +5,22 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from kafka_rolling_restart.errors import ExitStatus, RegistryUnavailable
+from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryUnavailable
 from kafka_rolling_restart.incident import Kind
 from kafka_rolling_restart.model.changes import RunningSettings
+from kafka_rolling_restart.procedure import steps_of
+from kafka_rolling_restart.roll.trouble.left_down import adding_to_refusal
 from kafka_rolling_restart.roll.verify import recorded_settings
 from tests.simulation.schedule import TaskBehaviour
 from tests.support.effort import effort
 from tests.support.worlds.file_world import UPGRADE
+from tests.support.worlds.incidents import NO_START
 from tests.support.worlds.settings_world import AUTHORIZER, FETCHERS, SettingsWorld
 
 LINE = {AUTHORIZER: "StandardAuthorizer"}
 MAX_BYTES = "message.max.bytes"
 KEY_STORE = "listener.name.plaintext.ssl.keystore.location"
+COMMANDS = ("service kafka stop", "service kafka start")
 BROKERS = (1, 2, 3)
 CONTROLLERS = (4, 5, 6)
 
@@ -274,6 +278,23 @@ def test_line_is_recorded_although_the_broker_is_not_back_in_time(tmp_path):
     assert f"Restore {AUTHORIZER}=StandardAuthorizer in" in outcome.steps[0].text
     world.clock.sleep(1000)
     assert world.run_job("--order=oldest-first").status == ExitStatus.REFUSED
+
+
+def test_broker_that_does_not_start_gets_the_line_back_before_its_only_start(tmp_path):
+    world = FAULTS["a command drops the line"].world(tmp_path)
+    server = world.servers[0]
+    server.behaviour = replace(server.behaviour, start_attempts=NO_START.start_attempts)
+
+    first = world.run_job("--unhealthy-time-limit=120")
+    with pytest.raises(Refused) as raised, adding_to_refusal(world.registry, lambda _: COMMANDS):
+        world.registry.other_run = ""
+        world.run_cli("--broker-ids=2")
+
+    for incidents in (first.incidents, raised.value.incidents):
+        assert {incident.kind for incident in incidents} == {Kind.DOWN, Kind.UNPROTECTED}
+        fix, start, _ = steps_of(incidents)
+        assert f"Restore {AUTHORIZER}=" in fix.text
+        assert "kafka start" in start.command
 
 
 def test_controller_is_recorded_although_its_command_has_failed(tmp_path):
