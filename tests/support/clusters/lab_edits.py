@@ -36,7 +36,7 @@ def set_dynamic(lab, settings, broker_id=None):
 def set_many_dynamic_settings(lab):
     """Set sound dynamic settings of every kind, in spellings that Kafka does not keep."""
     cluster_wide = {
-        "compression.type": "zstd",
+        "compression.type": "gzip",
         "log.cleaner.io.max.bytes.per.second": "9223372036854775807",
         "log.cleaner.min.cleanable.ratio": "0.40",
         "log.cleaner.threads": "2",
