@@ -32,6 +32,7 @@ SASL_SSL = listener("SASL_SSL")
         (SSL | {GENERAL: "required"}, SSL | {OWN: "required"}, []),
         (SSL | {GENERAL: "required"}, SSL | {OWN: "none"}, []),
         (SSL | {GENERAL: "required", OWN: "none"}, SSL | {OWN: "none"}, []),
+        (SSL | {GENERAL: "required", OWN.replace("client", "old", 1): "required"}, SSL, [GENERAL]),
         # the listener is removed, or no longer uses TLS
         (SSL | {GENERAL: "required"}, {"listeners": "PLAINTEXT://:9092"}, []),
         (SSL | {OWN: "required"}, {"listeners": "SSL://:9094"}, []),
