@@ -20,14 +20,15 @@
 6. Wait until the cluster is healthy. Report.
 
 After each wait for health, the run stops if a node that it restarted has crashed since. A node that
-an earlier run saw lose such settings goes first, and no other follows until it has them back.
+an earlier run saw lose dynamic settings or a protecting line goes first, and no other follows until
+it has them back.
 
 --health has its own runbook, in ``cli/health.py``.
 """
 
 import argparse
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 
@@ -43,6 +44,7 @@ from kafka_rolling_restart.errors import (
     UsageError,
     lock_held_error,
 )
+from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.incident import find_new
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.fate import Outcome
@@ -187,7 +189,7 @@ def _run(setup: Setup, report: Report, signals: Signals) -> Outcome:
             other_run = registry.lock_holder()
             if not other_run:
                 _read_marker_again(setup, roll)
-                _recorded_losses(setup, report, roll.clock).check(roll.marker)
+                _recorded_losses(setup, report, roll.clock, roll.hosts).check(roll.marker)
             with naming_left_down():
                 return check_dry_run(roll, other_run)
         # 4. The confirmation and the lock.
@@ -227,7 +229,7 @@ def run_with_lock(setup: Setup, roll: Roll) -> Outcome:
         write = lock.write_marker if is_read else _keep_unread_marker
         on_overflow = partial(_warn_about_full_marker, roll)
         roll.marker = roll.marker.written_by(write, lock_owner, on_overflow)
-        _recorded_losses(setup, roll.report, roll.clock).check(roll.marker)
+        _recorded_losses(setup, roll.report, roll.clock, roll.hosts).check(roll.marker)
         roll.left_down = left_down.find_left_down(roll.marker, setup.hosts.printable_commands_of)
         return run_roll(roll, lock)
 
@@ -240,12 +242,13 @@ def _warn_about_full_marker(roll: Roll, left_out: Sequence[Broker]) -> None:
     roll.warn_once(text, code="earlier-run-was-killed", key=key, is_urgent=is_urgent)
 
 
-def _recorded_losses(setup: Setup, report: Report, clock: Clock) -> RecordedLosses:
+def _recorded_losses(
+    setup: Setup, report: Report, clock: Clock, hosts: Mapping[int, Host] | None = None
+) -> RecordedLosses:
     is_ignored = setup.settings.no_configuration_check
     election = election_command(setup.registry, setup.settings.command_config)
-    return RecordedLosses(
-        setup.registry, clock, report, setup.hosts.printable_commands_of, is_ignored, election
-    )
+    commands_of = setup.hosts.printable_commands_of
+    return RecordedLosses(setup.registry, clock, report, commands_of, is_ignored, election, hosts)
 
 
 def _keep_unread_marker(_text: str) -> None:
@@ -367,10 +370,13 @@ def make_roll(
     ssh_nodes = list(chosen)
     if setup.metrics.logs_in or settings.over_ssh:
         ssh_nodes += [node for node in brokers.values() if node.is_broker and node.host]
-    shells = setup.hosts.shells(brokers, dict.fromkeys(ssh_nodes))
+    ssh_nodes += [brokers[item.node.id] for item in stored.losses if item.node.id in brokers]
+    shells = setup.hosts.shells(brokers, dict.fromkeys(node for node in ssh_nodes if node.host))
+    hosts = setup.hosts.hosts(brokers, shells)
+    _recorded_losses(setup, report, clock, hosts).check_before_plan(stored)
     roll = Roll(
         brokers=brokers,
-        hosts=setup.hosts.hosts(brokers, shells),
+        hosts=hosts,
         watch=watch_of(setup, brokers, chosen, clock, shells),
         tasks=setup.tasks,
         settings=settings,

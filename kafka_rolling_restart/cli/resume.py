@@ -95,7 +95,10 @@ def resume_line(
     options: list[tuple[str, str | None]] = []
     typed_until = ""
     replaced = REPLACED
-    if pace.faulty_at is not None:
+    if pace.is_attended:
+        replaced = REPLACED | {"no_confirm"}
+        began = None
+    elif pace.faulty_at is not None:
         began = began and pace.faulty_at
     elif pace.stalled_at is not None:
         replaced = REPLACED - {"if_newer"}

@@ -9,6 +9,8 @@ from kafka_rolling_restart.model.mounts import LateDisks
 from kafka_rolling_restart.model.traffic import PartitionId
 
 ANY_PARTITION = "directories such as TOPIC-0"  # a `DataLoss.emptied_partition` without a name
+# The settings that each topic has of its own, or None if they cannot be read.
+TopicSettings = Mapping[str, Mapping[str, str] | None]
 
 
 class DynamicSetting(NamedTuple):

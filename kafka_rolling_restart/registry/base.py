@@ -8,7 +8,7 @@ from typing import NamedTuple, Protocol
 
 from kafka_rolling_restart.errors import EndedEarly, Refused
 from kafka_rolling_restart.model.broker import HOST, Broker
-from kafka_rolling_restart.model.changes import RunningSettings
+from kafka_rolling_restart.model.changes import RunningSettings, TopicSettings
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
     Lag,
@@ -165,9 +165,8 @@ class Registry(Protocol):
     def running_settings(self, node_id: int) -> RunningSettings:
         """Return the settings of a broker, which only that broker can report."""
 
-    def topic_settings(self, names: Sequence[str]) -> Mapping[str, Mapping[str, str]]:
-        """Return every topic, with those of these settings that it has of its own. A topic whose
-        settings we may not read has none."""
+    def topic_settings(self, names: Sequence[str]) -> TopicSettings:
+        """Return every topic, with those of these settings that it has of its own."""
 
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:
         """Return the metadata.version that the cluster uses, 0 with ZooKeeper, and the newest one

@@ -17,7 +17,7 @@ from kazoo.exceptions import NoNodeError
 
 from kafka_rolling_restart.errors import EndedEarly, LockHeld, NoListener, Refused
 from kafka_rolling_restart.model.broker import HOST, Broker
-from kafka_rolling_restart.model.changes import RunningSettings
+from kafka_rolling_restart.model.changes import RunningSettings, TopicSettings
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
     Lag,
@@ -401,7 +401,7 @@ class ZooKeeper:
             raise NoListener("the tool cannot connect to the brokers")
         return self._kafka.running_settings(node_id)
 
-    def topic_settings(self, names: Sequence[str]) -> Mapping[str, Mapping[str, str]]:
+    def topic_settings(self, names: Sequence[str]) -> TopicSettings:
         settings = self._kafka.topic_settings(names)
         # A newly elected controller sends the brokers first, and the topics later (Kafka 3.9.1).
         if not settings and self._connection.children(TOPICS):

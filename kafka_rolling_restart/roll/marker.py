@@ -21,7 +21,7 @@ from kafka_rolling_restart.model.changes import ANY_PARTITION, DataLoss, LossKin
 from kafka_rolling_restart.model.mounts import LateDisks
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.registry.base import Registry
-from kafka_rolling_restart.rules.discards import RejectedCount
+from kafka_rolling_restart.rules.discards import RejectedCount, likely_cause_first
 from kafka_rolling_restart.rules.hazards import describe_topics_at_risk
 from kafka_rolling_restart.rules.protections import LostSettings
 from kafka_rolling_restart.rules.settings import LISTENER_PREFIX
@@ -349,13 +349,16 @@ def _loss_entries(
 
 def _settings_fields(lost: LostSettings) -> dict[str, object]:
     """Keep a sample of the dynamic settings, and only values that are numbers. Those of listeners
-    come first, because the broker no longer lists them."""
-    dynamic = sorted(lost.dynamic, key=lambda item: not LISTENER_PREFIX.match(item.name))
+    come first, because the broker no longer lists them. One other can show a repair after they have
+    been deleted."""
+    dynamic = sorted(lost.dynamic, key=likely_cause_first)
+    others = [item for item in dynamic if not LISTENER_PREFIX.match(item.name)]
+    sample = dict.fromkeys([*dynamic[: MAX_DYNAMIC_SETTINGS - 1], *others, *dynamic])
     return {
         "lines": [(item.line, item.intended) for item in lost.static],
         "dynamic": [
             item.line if item.line.partition("=")[2].isdecimal() else item.name
-            for item in dynamic[:MAX_DYNAMIC_SETTINGS]
+            for item in list(sample)[:MAX_DYNAMIC_SETTINGS]
         ],
         "counts": [(count.name, count.dynamic, count.at_start) for count in lost.counts],
     }

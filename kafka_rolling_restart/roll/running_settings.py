@@ -1,13 +1,13 @@
 """Read the settings of a running broker, or of the topics, and retry a request that fails."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryUnavailable, SettingsDenied
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
+from kafka_rolling_restart.model.changes import RunningSettings, TopicSettings, Unreadable
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.hazards import HAZARDS, running_data_dirs
@@ -51,9 +51,7 @@ def request_settings(
     return _read(clock, partial(registry.running_settings, broker.id), attempts)
 
 
-def read_topic_settings(
-    registry: Registry, clock: Clock
-) -> Mapping[str, Mapping[str, str]] | Unreadable:
+def read_topic_settings(registry: Registry, clock: Clock) -> TopicSettings | Unreadable:
     """Return every topic, with the settings of its own that decide whether a lost line harms it."""
     names = [hazard.topic_setting for hazard in HAZARDS if hazard.topic_setting]
     return _read(clock, partial(registry.topic_settings, names))

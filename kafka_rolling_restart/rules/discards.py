@@ -4,7 +4,8 @@ Kafka accepts a dynamic thread count only between half and twice the current one
 raise it in steps. A KRaft broker applies that rule at its start too, to the count in its file. If
 that fails, it discards all its dynamic settings, and joins the cluster (KAFKA-20890). So does any
 other setting that it rejects. It no longer lists those of a listener, and still lists the others,
-so that only their values in effect show the loss.
+so that only their values in effect show the loss. A listener's setting stays listed if the file has
+a line of the same name, whether or not the broker applies it.
 """
 
 import re
@@ -31,6 +32,7 @@ THREAD_COUNTS = (
     "remote.log.manager.follower.thread.pool.size",
     "remote.log.reader.threads",
 )
+NUMBER = re.compile(r"-?\d+")
 # Apache Kafka before 4.1, and the same releases of Confluent Platform, which are those before 8.1.
 # Later ones keep the settings if the broker's last metadata snapshot has them.
 ALWAYS_DISCARDS = re.compile(r"[23][.]|4[.]0[.]|([67][.]\d+|8[.]0)[.]\d+-c")
@@ -60,6 +62,26 @@ def is_thread_count(name: str) -> bool:
     return LISTENER_PREFIX.sub("", name) in THREAD_COUNTS
 
 
+def is_listener_tls(name: str) -> bool:
+    return bool(LISTENER_PREFIX.match(name)) and LISTENER_PREFIX.sub("", name).startswith("ssl.")
+
+
+def likely_cause_first(lost: LostLine) -> tuple[bool, bool]:
+    """Sort the settings of listeners first, beginning with those that Kafka may reject."""
+    is_of_listener = bool(LISTENER_PREFIX.match(lost.name))
+    may_be_rejected = is_listener_tls(lost.name) or (is_of_listener and is_thread_count(lost.name))
+    return not may_be_rejected, not is_of_listener
+
+
+def is_seen_applied(setting: DynamicSetting, running: RunningSettings) -> bool:
+    """Return whether a setting in ``overridden_by`` would not be there after a discard."""
+    if LISTENER_PREFIX.match(setting.name):
+        return setting.name not in running.static
+    fallback, _ = in_effect(running, NextSettings())
+    value = (setting.value or "").strip()
+    return bool(NUMBER.fullmatch(value)) and value != fallback(setting.name)
+
+
 def find_possible_discard(running: RunningSettings, upcoming: NextSettings) -> Discard:
     """Return what the next start may discard. One rejected count puts every setting at risk."""
     counts = _find_rejected_counts(running, upcoming)
@@ -76,21 +98,36 @@ def find_certain_discard(running: RunningSettings, upcoming: NextSettings) -> Di
 def find_actual_discard(now: RunningSettings, before: RunningSettings | None = None) -> Discard:
     """Return what a running broker does not apply, except what it did not apply ``before``.
 
-    Of the settings that it no longer lists, only those of its listeners are discarded: throttles
-    are removed during rolls, and Kafka 4 drops old names."""
+    A setting that vanishes may have been deleted. By itself, it shows a discard only if Kafka could
+    have rejected it."""
     before = before or RunningSettings({})
-    unlisted = {
+    vanished = _find_vanished(now, before)
+    listed = {name: item for name, item in now.discarded.items() if name not in before.discarded}
+    with_vanished = replace(now, discarded={**vanished, **now.discarded})
+    counts = _find_rejected_counts(with_vanished, as_read_at_start(now, None))
+    rejected_names = {count.name for count in counts}
+    if listed or any(is_listener_tls(name) or name in rejected_names for name in vanished):
+        return Discard({**vanished, **listed}, counts)
+    return Discard()
+
+
+def _find_vanished(now: RunningSettings, before: RunningSettings) -> dict[str, DynamicSetting]:
+    """Return the settings of listeners that are no longer listed, unless they were deleted for
+    certain. Others vanish in sound rolls: throttles are removed, and Kafka 4 drops old names."""
+    applied_scopes = {
+        setting.is_cluster_wide
+        for name, setting in now.overridden_by.items()
+        if LISTENER_PREFIX.match(name) and is_seen_applied(setting, now)
+    }
+    return {
         name: setting
         for name, setting in before.overridden_by.items()
         if LISTENER_PREFIX.match(name)
         and name not in now.overridden_by
+        and name not in now.static
+        and setting.is_cluster_wide not in applied_scopes
         and not is_listener_gone(name, now)
     }
-    now = replace(now, discarded={**unlisted, **now.discarded})
-    settings = {name: item for name, item in now.discarded.items() if name not in before.discarded}
-    if not settings:
-        return Discard()
-    return Discard(settings, _find_rejected_counts(now, as_read_at_start(now, None)))
 
 
 def _find_rejected_counts(
@@ -110,10 +147,6 @@ def _find_rejected_counts(
             if not count.at_start // 2 <= count.dynamic <= count.at_start * 2:
                 counts.append(count)
     return tuple(counts)
-
-
-def has_dynamic_count(running: RunningSettings) -> bool:
-    return any(map(is_thread_count, [*running.overridden_by, *running.discarded]))
 
 
 def without_lost_overrides(running: RunningSettings, upcoming: NextSettings) -> RunningSettings:
@@ -174,14 +207,21 @@ def is_still_discarded(lost: LostLine, running: RunningSettings) -> bool:
 def find_fallbacks(
     running: RunningSettings, upcoming: NextSettings, discard: Discard
 ) -> list[LostLine]:
-    """Return all discarded settings, beginning with those whose loss does a known harm."""
+    """Return all discarded settings, beginning with a likely cause if none is known, and then with
+    those whose loss does a known harm. Only numbers are shown, because a text may be secret."""
     before, upcoming = as_edit(running, upcoming, discard)
     lines = [
         LostLine(
-            line=name if setting.value is None else f"{name}={setting.value.strip()}",
+            line=_describe_setting(setting),
             harm=describe_harm(name, before, upcoming),
             is_dynamic=True,
         )
         for name, setting in discard.settings.items()
     ]
-    return sorted(lines, key=lambda lost: (not lost.harm, lost.line))
+    lines.sort(key=lambda lost: (not lost.harm, lost.line))
+    return lines if discard.counts else sorted(lines, key=likely_cause_first)
+
+
+def _describe_setting(setting: DynamicSetting) -> str:
+    value = (setting.value or "").strip()
+    return f"{setting.name}={value}" if NUMBER.fullmatch(value) else setting.name

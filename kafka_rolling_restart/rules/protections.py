@@ -4,7 +4,7 @@ min ISR, and its dynamic settings. Pure functions.
 A line is lost if the file no longer has it. A line with any value is an edit, and so is intended.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.model.changes import (
@@ -20,13 +20,16 @@ from kafka_rolling_restart.rules.discards import (
     RejectedCount,
     find_actual_discard,
     find_fallbacks,
+    is_seen_applied,
 )
 from kafka_rolling_restart.rules.hazards import describe_harm
+from kafka_rolling_restart.rules.listeners import find_inherited_lines, with_dynamic_listeners
 from kafka_rolling_restart.rules.settings import (
     AUTHORIZER,
     CLIENT_AUTH,
     LISTENER_PREFIX,
     MIN_ISR,
+    UNKNOWN_VALUE,
     find_override,
     in_effect,
 )
@@ -38,7 +41,7 @@ CONTROLLER_AUTHORIZER = LostLine(
     harm="once that controller leads, ANY CLIENT CAN DELETE TOPICS",
 )
 # All that a denied request shows about the settings of a broker.
-ONLY_AUTHORIZER = RunningSettings({AUTHORIZER: "..."})
+ONLY_AUTHORIZER = RunningSettings({AUTHORIZER: UNKNOWN_VALUE})
 
 
 @dataclass(frozen=True)
@@ -61,6 +64,12 @@ class LostSettings:
     def dynamic(self) -> tuple[LostLine, ...]:
         return tuple(lost for lost in self.lines if lost.is_dynamic)
 
+    @property
+    def may_be_deleted(self) -> bool:
+        """Whether they are all dynamic settings of listeners, which also vanish if deleted."""
+        names = [lost.name for lost in self.lines]
+        return not self.static and not self.counts and all(map(LISTENER_PREFIX.match, names))
+
     def without(self, names: set[str]) -> "LostSettings":
         return replace(self, lines=tuple(lost for lost in self.lines if lost.name not in names))
 
@@ -72,6 +81,8 @@ def as_far_as_known(running: RunningSettings | Unreadable | None) -> RunningSett
 
 
 def find_lost_protections(running: RunningSettings, upcoming: NextSettings) -> Iterator[LostLine]:
+    lookups = (with_dynamic_listeners(lookup, running) for lookup in in_effect(running, upcoming))
+    running = replace(running, static={**running.static, **find_inherited_lines(*lookups)})
     old, new = in_effect(running, upcoming)
     for name in sorted(running.static.keys() - upcoming.names):
         if LISTENER_PREFIX.sub("", name) not in PROTECTIONS or find_override(name, running):
@@ -85,6 +96,14 @@ def find_added_protections(running: RunningSettings, upcoming: NextSettings) -> 
     """Yield the lines that the next start adds, and that would be lost if they were deleted."""
     restarted = replace(running, static=upcoming.values)
     return find_lost_protections(restarted, as_read_at_start(running, upcoming))
+
+
+def find_common_authorizer(brokers: Sequence[RunningSettings]) -> dict[str, str]:
+    """Return the line of the authorizer, if at least half of these brokers run with one."""
+    classes = [value.strip() for running in brokers if (value := running.static.get(AUTHORIZER))]
+    if not classes or len(classes) < len(brokers) / 2:
+        return {}
+    return {AUTHORIZER: max(classes, key=classes.count)}
 
 
 def find_lost_settings(
@@ -121,5 +140,18 @@ def as_if_intact(running: RunningSettings, recorded: LostSettings) -> RunningSet
     return replace(running, overridden_by=applied, discarded={})
 
 
-def find_still_lost(recorded: LostSettings, running: RunningSettings) -> LostSettings:
+def find_still_lost(
+    recorded: LostSettings, running: RunningSettings, is_retry: bool = False
+) -> LostSettings:
+    """A broker that applies a recorded setting again has been repaired, so those that it does not
+    list were deleted. With ``is_retry``, it was restarted without a known repair. A cluster-wide
+    setting then shows none, because those survive some starts that discard the broker's own."""
+    names = {lost.name for lost in recorded.dynamic}
+    is_repaired = not running.discarded and any(
+        is_seen_applied(setting, running) and not (is_retry and setting.is_cluster_wide)
+        for name, setting in running.overridden_by.items()
+        if name in names
+    )
+    if is_repaired:
+        recorded = LostSettings(recorded.static)
     return find_lost_at_start(as_if_intact(running, recorded), running)

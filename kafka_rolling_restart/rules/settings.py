@@ -10,6 +10,7 @@ AUTHORIZER = "authorizer.class.name"
 CLIENT_AUTH = "ssl.client.auth"
 MIN_ISR = "min.insync.replicas"
 ROLES = "process.roles"
+UNKNOWN_VALUE = "..."
 # Kafka adds the missing one of these by itself.
 NODE_IDS = ("broker.id", "node.id")
 RETENTION_MS = {
@@ -56,3 +57,10 @@ def in_effect(running: RunningSettings, upcoming: NextSettings) -> tuple[Lookup,
         return upcoming.values.get(name, default).strip()
 
     return old, new
+
+
+def as_running(file: NextSettings) -> RunningSettings:
+    """Return what a broker would report that has read this file, and has no dynamic settings."""
+    hidden = dict.fromkeys(file.hidden, UNKNOWN_VALUE)
+    defaults = {name: item.default for name, item in file.definitions.items() if item.default}
+    return RunningSettings({**dict.fromkeys(file.unknown), **hidden, **file.values}, defaults)

@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import IntEnum
@@ -93,7 +94,10 @@ def command_line(arguments: Sequence[str]) -> list[str]:
 
 
 def run_printed_command(
-    line: str, env: Mapping[str, str], timeout: float = RUN_TIMEOUT
+    line: str,
+    env: Mapping[str, str],
+    timeout: float = RUN_TIMEOUT,
+    stdin: int = subprocess.DEVNULL,
 ) -> CompletedRun:
     """Run a command that the tool printed, in a shell with a different working directory."""
     started_at = time.monotonic()
@@ -102,7 +106,7 @@ def run_printed_command(
         shell=True,
         cwd="/",
         env=env,
-        stdin=subprocess.DEVNULL,
+        stdin=stdin,
         capture_output=True,
         text=True,
         timeout=timeout,
@@ -111,6 +115,21 @@ def run_printed_command(
     return CompletedRun(
         process.returncode, process.stdout, process.stderr, time.monotonic() - started_at
     )
+
+
+def confirm_printed_command(line: str, env: Mapping[str, str]) -> CompletedRun:
+    """Like `run_printed_command`, with a terminal as the input, at which "y" is typed every second.
+    The tool discards what was typed before its prompt."""
+    keyboard, terminal = os.openpty()
+    try:
+        with ThreadPoolExecutor(max_workers=1) as pool:
+            run = pool.submit(run_printed_command, line, env, stdin=terminal)
+            while not wait([run], timeout=1).done:
+                os.write(keyboard, b"y\n")
+            return run.result()
+    finally:
+        os.close(keyboard)
+        os.close(terminal)
 
 
 @contextmanager

@@ -1,5 +1,6 @@
 """A start that discards dynamic settings must lose no record, and stop the roll (KAFKA-20890)."""
 
+import re
 import shutil
 import time
 
@@ -19,11 +20,12 @@ from tests.support.clusters.old_records import (
     RETENTION_WAIT_S,
     assert_nothing_is_lost,
     count_records_after_election,
+    follow_recovery_steps,
     produce_old_records,
 )
 from tests.support.clusters.reports import AS_JSON, report_of
 
-from .command import ExitCode
+from .command import ExitCode, confirm_printed_command
 from .daemon import wait_for
 from .kafka_tools import run_kafka_tool
 from .kraft import KraftLab
@@ -168,17 +170,84 @@ def test_sound_roll_with_many_dynamic_settings_has_no_warning(boot, tmp_path, ve
     lab = boot(KraftLab, version=version, controllers=1)
     set_many_dynamic_settings(lab)
     set_dynamic(lab, {THROTTLE: "100000000"})
-    stopped, removed = tmp_path / "stopped", tmp_path / "removed"
-    command = f"touch {stopped}; until test -e {removed}; do sleep 1; done"
 
-    roll = lab.launch(*ARGUMENTS[:-1], "--while-stopped", command)
-    wait_for("the first stop", stopped.exists, 120)
+    result = run_with_action_at_first_stop(lab, tmp_path, lambda: delete_dynamic(lab, [THROTTLE]))
+
+    assert (result.exit_code, result.code, result.stderr) == (0, "done", ""), result.output
+
+
+def delete_dynamic(lab, names, broker_id=None):
+    """Delete them through broker 2, which also works while broker 1 is stopped."""
+    entity = f"--entity-name {broker_id}" if broker_id else "--entity-default"
     run_kafka_tool(
         lab,
         f"kafka-configs.sh --bootstrap-server {lab.broker_list[1]} --alter --entity-type brokers "
-        f"--entity-default --delete-config {THROTTLE}",
+        f"{entity} --delete-config {','.join(names)}",
     )
-    removed.touch()
-    result = roll.finish(300)
+    time.sleep(2)  # let the brokers apply that
+
+
+def run_with_action_at_first_stop(lab, tmp_path, action, *options):
+    stopped, done = tmp_path / "stopped", tmp_path / "done"
+    command = f"touch {stopped}; until test -e {done}; do sleep 1; done"
+    roll = lab.launch(*ARGUMENTS[:-1], "--while-stopped", command, *options)
+    wait_for("the first stop", stopped.exists, 120)
+    action()
+    done.touch()
+    return roll.finish(300)
+
+
+def test_roll_finishes_if_a_setting_of_a_listener_is_deleted_during_a_restart(boot, tmp_path):
+    lab = boot(KraftLab, version="4.1", controllers=1)
+    limit = {"listener.name.plaintext.max.connections": "4000"}
+    set_dynamic(lab, limit)
+
+    result = run_with_action_at_first_stop(lab, tmp_path, lambda: delete_dynamic(lab, limit))
 
     assert (result.exit_code, result.code, result.stderr) == (0, "done", ""), result.output
+
+
+def test_record_of_a_key_store_that_was_deleted_after_the_repair_ends(boot):
+    """With no other dynamic setting, only the printed command can end the record."""
+    lab = boot(KraftLab, version="4.1", controllers=1)
+    host = lab.hosts[0]
+    original = lab.authority.issue("broker-1", host.address)
+    store = host.directory / "dynamic.pem"
+
+    def discard_repair_and_delete(other_settings):
+        shutil.copy(original, store)
+        set_dynamic(lab, {KEY_STORE: store} | other_settings, broker_id=1)
+        store.unlink()
+        report = report_of(run(lab, AS_JSON, ExitCode.ENDED_EARLY))
+        repair = {"could not be applied": lambda: shutil.copy(original, store)}
+        follow_restart_steps(lab, report, repair)
+        delete_dynamic(lab, [KEY_STORE], broker_id=1)
+
+    discard_repair_and_delete({})
+    refused = report_of(run(lab, f"{AS_JSON} --started-before 9d", ExitCode.REFUSED))
+    command = re.search("confirming the plan of `([^`]+)`", refused.message)[1]
+    confirmed = confirm_printed_command(command, lab.env)
+    assert confirmed.exit_code == 0, confirmed.output
+    assert report_of(run(lab, f"{AS_JSON} --started-before 9d")).incidents == []
+
+    discard_repair_and_delete({"message.max.bytes": "5000000"})
+    assert "has been resolved" in run(lab, "").output
+
+
+def test_broker_that_has_discarded_its_retention_by_hand_is_refused_and_no_record_is_lost(
+    boot, tmp_path
+):
+    lab = with_raised_fetchers(boot(KraftLab, version="3.9", controllers=1))
+    host = lab.hosts[0]
+    host.restart()
+    lab.wait_healthy()
+    wait_for("deleted records", lambda: any(host.directory.glob("data/*/*.deleted")), 120)
+
+    refused = lab.run(*ARGUMENTS, "--broker-ids=2,3", timeout=300)
+
+    print(refused.output)
+    assert (refused.exit_code, report_of(refused).incidents) == (3, [(LOSES_DATA, [1])])
+    follow_recovery_steps(lab, refused, tmp_path)
+    lab.wait_healthy()
+    run(lab, "")
+    assert count_records_after_election(lab) == RECORDS

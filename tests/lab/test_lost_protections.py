@@ -1,5 +1,10 @@
 """A lost line must not switch off the ACLs of a real cluster."""
 
+import re
+import shlex
+import signal
+import socket
+import ssl
 from contextlib import closing
 
 import pytest
@@ -10,14 +15,25 @@ from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from tests.support.clusters.lab_edits import edit, follow_restart_steps, run
+from tests.support.clusters.lab_rolls import QUICK_CHECKS
+from tests.support.clusters.old_records import (
+    LOSES_DATA,
+    RECORDS,
+    count_records_after_election,
+    follow_recovery_steps,
+    produce_old_records,
+)
 from tests.support.clusters.reports import AS_JSON, report_of
 
 from .command import ExitCode
+from .daemon import wait_for
 from .kraft import KraftLab
 from .settings import SECURE_PORT
 
 BROKEN = "configuration-broken"
 AUTHORIZER = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n"
+MUTUAL_TLS_PORT = 9095
+MARKER_ACL = (ResourceType.TOPIC, "__consumer_offsets", ACLOperation.READ)
 ACLS_WITHOUT_SETTINGS = [
     (ResourceType.CLUSTER, "kafka-cluster", ACLOperation.DESCRIBE),
     (ResourceType.TOPIC, "*", ACLOperation.DESCRIBE),
@@ -51,7 +67,9 @@ def test_unattended_roll_is_refused_although_one_broker_already_lacks_the_author
 
     result = run(cluster, "--roles all", ExitCode.REFUSED)
 
-    assert result.stderr.count(f"[{BROKEN}]") == len(cluster.nodes) - 1
+    errors = [line for line in result.stderr.splitlines() if " ERROR " in line]
+    assert sum(f"[{BROKEN}]" in line for line in errors) == len(cluster.nodes) - 1
+    assert f"broker 3 ({cluster.hosts[2].address}) runs WITHOUT AN AUTHORIZER" in result.stderr
     assert cluster.pids() == pids
     edit(cluster.hosts, "", "authorizer.class.name=\n")
     run(cluster, "--broker-ids 1")
@@ -86,12 +104,17 @@ def test_authorizer_that_a_command_drops_holds_later_runs_and_the_steps_restore_
     assert "has been resolved" in run(cluster, "--started-before 9d").output
 
 
-def test_lost_authorizer_is_noticed_without_the_acl_for_the_settings(cluster):
-    cluster.add_user("tool", "secret", ACLS_WITHOUT_SETTINGS)
-    access = (
-        f"--bootstrap-server {cluster.secure_bootstrap} {AS_JSON} "
-        f"--command-config {cluster.client_properties('tool', 'secret')}"
+def access_with(lab, acls):
+    """Return the options of a run as a user with only these ACLs."""
+    lab.add_user("tool", "secret", acls)
+    return (
+        f"--bootstrap-server {lab.secure_bootstrap} {AS_JSON} "
+        f"--command-config {lab.client_properties('tool', 'secret')}"
     )
+
+
+def test_lost_authorizer_is_noticed_without_the_acl_for_the_settings(cluster):
+    access = access_with(cluster, ACLS_WITHOUT_SETTINGS)
     edit(cluster.hosts[1:], AUTHORIZER, "")
 
     refused = run(cluster, access, ExitCode.REFUSED)
@@ -102,3 +125,82 @@ def test_lost_authorizer_is_noticed_without_the_acl_for_the_settings(cluster):
     assert refused.stderr.count(f"[{BROKEN}]") == 2
     assert report_of(stopped).incidents == [(BROKEN, [1])]
     assert "could not be recorded" in report_of(stopped).message  # which needs another ACL
+
+
+@pytest.mark.parametrize("acls", [[MARKER_ACL], []], ids=["marker", "no marker"])
+def test_no_retry_of_a_killed_job_is_silent_or_opens_another_broker(cluster, tmp_path, acls):
+    access = access_with(cluster, [*ACLS_WITHOUT_SETTINGS, *acls])
+    file = cluster.directory / "{host}" / "server.properties"
+    dropped = tmp_path / "dropped"
+    command = f"sed -i /authorizer.class.name/d {file}; touch {dropped}; sleep 3"
+    job = f"{access} --while-stopped {shlex.quote(command)}"
+    pids = cluster.pids()
+
+    killed = cluster.launch(*QUICK_CHECKS[2:], *shlex.split(job))
+    wait_for("the command", dropped.exists, 120)
+    killed.send(signal.SIGKILL)
+    wait_for("the guard's start", cluster.hosts[0].is_up, 120)
+    cluster.wait_healthy()
+    reports = [report_of(cluster.run(*QUICK_CHECKS[2:], *shlex.split(job))) for _ in range(4)]
+
+    print(*(report.message for report in reports), sep="\n")
+    assert [report.incidents for report in reports] == [[(BROKEN, [1])]] * 4
+    assert [node for node, pid in cluster.pids().items() if pid != pids[node]] == [1]
+
+
+def test_retention_that_a_command_drops_is_noticed_without_the_acl_for_the_settings(
+    cluster, tmp_path
+):
+    edit(cluster.hosts, "", "log.retention.hours=720\n")
+    access = access_with(cluster, [*ACLS_WITHOUT_SETTINGS, MARKER_ACL])
+    run(cluster, f"{access} --while-stopped true")
+    produce_old_records(cluster)
+    file = cluster.directory / "{host}" / "server.properties"
+    command = f"--while-stopped 'sed -i /log.retention.hours/d {file}'"
+
+    stopped = run(cluster, f"{access} {command}", ExitCode.BROKER_DOWN)
+
+    assert not cluster.hosts[0].is_up()
+    assert report_of(run(cluster, access, ExitCode.REFUSED)).incidents == [(LOSES_DATA, [1])]
+    follow_recovery_steps(cluster, stopped, tmp_path)
+    cluster.wait_healthy()
+    assert "has been resolved" in run(cluster, f"{access} --while-stopped true").output
+    assert count_records_after_election(cluster) == RECORDS
+
+
+class MutualTlsLab(KraftLab):
+    """The listener CLIENT requires certificates."""
+
+    def _settings_of(self, node, roles):
+        settings = super()._settings_of(node, roles)
+        if "broker" in roles:
+            settings["listeners"] += f",CLIENT://{node.endpoint(MUTUAL_TLS_PORT)}"
+            settings["listener.security.protocol.map"] += ",CLIENT:SSL"
+            settings["listener.name.client.ssl.client.auth"] = "required"
+        return settings
+
+
+def accepts_client_without_certificate(lab, host):
+    context = ssl.create_default_context(cafile=lab.authority.file)
+    context.maximum_version = ssl.TLSVersion.TLSv1_2  # which fails during the handshake
+    with socket.create_connection((host.address, MUTUAL_TLS_PORT), timeout=20) as connection:
+        try:
+            context.wrap_socket(connection, server_hostname=host.address).close()
+        except (ssl.SSLError, ConnectionError):
+            return False
+    return True
+
+
+def test_renamed_listener_is_refused_until_its_new_name_requires_certificates(boot):
+    lab = boot(MutualTlsLab, version="3.9", controllers=1)
+    edit(lab.hosts, "CLIENT:", "EXTERNAL:")
+    lab.hosts[2].restart()
+    lab.wait_healthy()
+    assert accepts_client_without_certificate(lab, lab.hosts[2])
+
+    refused = run(lab, "--quiet", ExitCode.REFUSED)
+
+    (line,) = set(re.findall(r"Restore (\S+) in ", refused.stderr))
+    edit(lab.hosts, "", f"{line}\n")
+    run(lab, "--quiet")
+    assert not any(accepts_client_without_certificate(lab, host) for host in lab.hosts)

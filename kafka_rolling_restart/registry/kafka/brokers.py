@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import NoListener, RegistryDenied, RegistryUnavailable
-from kafka_rolling_restart.model.changes import RunningSettings
+from kafka_rolling_restart.model.changes import RunningSettings, TopicSettings
 from kafka_rolling_restart.model.cluster_state import (
     ClusterState,
     Lag,
@@ -311,13 +311,13 @@ class Brokers:
             raise NoListener("the broker does not have the listener that this run uses")
         return self.client.running_settings(self.addresses[node_id], node_id, self.timeout)
 
-    def topic_settings(self, names: Sequence[str]) -> Mapping[str, Mapping[str, str]]:
+    def topic_settings(self, names: Sequence[str]) -> TopicSettings:
         ask = partial(self._topic_settings_at, names)
         return first_response(self.all_addresses(), ask, TOPIC_SETTINGS_S, self.clock)
 
     def _topic_settings_at(
         self, names: Sequence[str], address: Address, timeout: float
-    ) -> Mapping[str, Mapping[str, str]]:
+    ) -> TopicSettings:
         metadata = self.client.metadata(address, timeout, with_placement=True)
         if metadata.unknown:
             raise KafkaUnavailable(metadata.unknown)

@@ -33,7 +33,7 @@ from kafka.protocol.metadata import ApiVersionsRequest, MetadataRequest
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.changes import RunningSettings
+from kafka_rolling_restart.model.changes import RunningSettings, TopicSettings
 from kafka_rolling_restart.model.cluster_state import (
     Partition,
     Quorum,
@@ -490,7 +490,7 @@ class KafkaClient:
 
     def topic_settings(
         self, address: Address, topics: Sequence[str], names: Sequence[str], timeout: float
-    ) -> dict[str, dict[str, str]]:
+    ) -> TopicSettings:
         """Return those of the settings ``names`` that each topic has of its own."""
         with self.open(address, timeout) as session:
             return configs.read_topics(session, topics, names)

@@ -8,7 +8,7 @@ from typing import Any
 from kafka.protocol.admin import DescribeConfigsRequest
 
 from kafka_rolling_restart.errors import SettingsDenied
-from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
+from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings, TopicSettings
 from kafka_rolling_restart.registry.kafka.session import DENIED, Session, error_name
 
 # resource types, and the sources of a value, as Kafka's protocol numbers them
@@ -84,20 +84,18 @@ def _shared(defaults: tuple[tuple[str, str], ...]) -> Mapping[str, str]:
     return dict(defaults)
 
 
-def read_topics(
-    session: Session, topics: Sequence[str], names: Sequence[str]
-) -> dict[str, dict[str, str]]:
+def read_topics(session: Session, topics: Sequence[str], names: Sequence[str]) -> TopicSettings:
     resources = [
         Resource(resource_type=TOPIC_RESOURCE, resource_name=topic, configuration_keys=list(names))
         for topic in topics
     ]
     answer = session.ask(DescribeConfigsRequest(resources=resources), lowest=1)
     return {
-        result.resource_name: {
-            config.name: config.value
-            for config in result.configs or ()
-            if config.config_source == OF_TOPIC
-        }
+        result.resource_name: None if result.error_code else _own_settings(result.configs)
         for result in answer.results
         if error_name(result.error_code) != "UNKNOWN_TOPIC_OR_PARTITION"  # it was deleted
     }
+
+
+def _own_settings(configs: Sequence[Any]) -> dict[str, str]:
+    return {config.name: config.value for config in configs if config.config_source == OF_TOPIC}

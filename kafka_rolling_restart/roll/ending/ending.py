@@ -101,6 +101,8 @@ def _lasting_incidents(roll: Roll, ended_by: EndedBy) -> list[Incident]:
     if ended_by is not None:
         incidents = [*ended_by.incidents, *incidents, *left_down.find_after_failure(roll)]
         incidents += recorded_settings.find_incidents(roll)
+    else:
+        incidents += recorded_settings.report_lasting(roll)
     return [
         replace(incident, steps=tuple(step for step in incident.steps if step != END_THIS_RUN))
         for incident in incidents

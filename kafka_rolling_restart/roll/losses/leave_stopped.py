@@ -40,9 +40,13 @@ def leave_stopped(roll: Roll, node: Broker, loss: DataLoss) -> None:
     is in the broker's entry of ``roll.data_losses``."""
     if restart := roll.restarts.pop(node.id, None):  # so that nothing of this run starts it
         restart.is_cancelled = True
+    _ensure_stopped(roll, node, with_paths_on_host(roll, node, loss), is_running=loss.has_run)
+
+
+def with_paths_on_host(roll: Roll, node: Broker, loss: DataLoss) -> DataLoss:
     host = roll.hosts[node.id]
     log_dirs = [host.path_on_host(path) or f"{path} in its container" for path in loss.log_dirs]
-    _ensure_stopped(roll, node, replace(loss, log_dirs=tuple(log_dirs)), is_running=loss.has_run)
+    return replace(loss, log_dirs=tuple(log_dirs))
 
 
 def keep_stopped(roll: Roll, node: Broker) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from kafka_rolling_restart.errors import BrokerDown
 from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place, as_sentences
 from kafka_rolling_restart.model.broker import Broker, counted, names
-from kafka_rolling_restart.model.changes import DataLoss, LossKind, LostLine
+from kafka_rolling_restart.model.changes import DataLoss, LossKind, LostLine, TopicSettings
 from kafka_rolling_restart.registry.base import Registry, tool_options
 from kafka_rolling_restart.roll.losses.disk_steps import (
     GIVE_UP_DISK,
@@ -43,6 +43,16 @@ def name_topics(topics: Sequence[str], most: int = MAX_TOPICS) -> str:
     text = f"{'topic' if len(topics) == 1 else 'topics'} {', '.join(topics[:most])}"
     if len(topics) > most:
         text += f" and {len(topics) - most} more"
+    return text
+
+
+def name_topics_at_risk(topics: Sequence[str], own_settings: TopicSettings) -> str:
+    text = name_topics(topics)
+    if any(own_settings[topic] is None for topic in topics):
+        text += (
+            " (a topic is treated as being at risk if its settings cannot be read, so grant "
+            "DescribeConfigs on the topics to have them checked)"
+        )
     return text
 
 

@@ -9,17 +9,26 @@ discards, which is treated as one. A roll looks for it at four moments:
 4. As soon as the broker has joined (`rejoin.py`). That covers a file that the start generates, and
    hosts that cannot be checked.
 
+If a broker does not report its settings, its file stands in for them: at the second moment, the
+file that the plan has read, and at the third, the file from before the stop.
+
 After the last two, `leave_stopped.py` makes sure that the broker does not run, and
 `recorded_losses.py` refuses later runs. `loss_messages.py` has the texts.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.model.broker import Broker
-from kafka_rolling_restart.model.changes import DataLoss, LossKind, RunningSettings, Unreadable
+from kafka_rolling_restart.model.changes import (
+    DataLoss,
+    LossKind,
+    RunningSettings,
+    TopicSettings,
+    Unreadable,
+)
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.roll.losses import loss_messages
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA
@@ -46,9 +55,9 @@ from kafka_rolling_restart.rules.hazards import (
     next_log_dirs,
     topics_at_risk,
 )
-from kafka_rolling_restart.rules.settings import ROLES
+from kafka_rolling_restart.rules.settings import ROLES, as_running
 
-ReadTopics = Callable[[], Mapping[str, Mapping[str, str]] | Unreadable]
+ReadTopics = Callable[[], TopicSettings | Unreadable]
 
 
 def _find_loss(
@@ -76,7 +85,7 @@ def _find_loss(
                 harm += f" in {topics} (cannot list them: {own_settings.reason})"
                 all_topics.append(topics)
             elif at_risk := topics_at_risk(lost, own_settings, *edit):
-                harm += f" in {loss_messages.name_topics(at_risk)}"
+                harm += f" in {loss_messages.name_topics_at_risk(at_risk, own_settings)}"
                 all_topics.append(loss_messages.name_topics(at_risk, most=len(at_risk)))
             else:
                 # The verdict stays, because a topic that is created later has no old records. But
@@ -127,6 +136,14 @@ def describe_refusal(
     return loss_messages.describe_refusal(roll, loss, discard.counts) if loss else ""
 
 
+def find_loss_of_running(roll: Roll, running: RunningSettings, discard: Discard) -> DataLoss | None:
+    """Return the loss if a broker deletes records because of what it has discarded."""
+    read_topics = partial(read_topic_settings, roll.registry, roll.clock)
+    read = as_read_at_start(running, None)
+    loss = _find_loss(roll, running, read, None, discard, read_topics, is_before_stop=False)
+    return replace(loss, has_run=True) if loss else None
+
+
 def require_safe_stop(roll: Roll, node: Broker) -> None:
     """Raise `EndedEarly` if the restart would lose data, according to the check on the host that
     has just run. Warn if a failure keeps this run from knowing that."""
@@ -136,6 +153,7 @@ def require_safe_stop(roll: Roll, node: Broker) -> None:
         if isinstance(running, Unreadable):
             _warn_unchecked(roll, node, f"its settings could not be read: {running.reason}")
     if not isinstance(running, RunningSettings):
+        _require_intact_file(roll, node)
         return
     configuration = roll.hosts[node.id].last_configuration
     planned = roll.planned_settings.get(node.id)
@@ -146,10 +164,28 @@ def require_safe_stop(roll: Roll, node: Broker) -> None:
             reason = f"the check on its host did not complete: {configuration.why_unchecked}"
             _warn_unchecked(roll, node, reason)
         return
-    read_topics = partial(read_topic_settings, roll.registry, roll.clock)
-    if refusal := describe_refusal(roll, running, configuration.settings, read_topics, planned):
-        raise EndedEarly(f"{node} was not stopped: {refusal}", code=LOSES_DATA)
+    _require_no_loss(roll, node, running, configuration.settings)
     roll.planned_settings[node.id] = configuration.settings
+
+
+def _require_intact_file(roll: Roll, node: Broker) -> None:
+    """Judge only what a step of this run may have changed, because a dynamic setting that cannot be
+    read may make a lost line harmless."""
+    file = roll.hosts[node.id].last_configuration.settings
+    if file is None or not node.is_broker:
+        return
+    if roll.tasks.pre_stop and (planned := roll.planned_settings.get(node.id)):
+        _require_no_loss(roll, node, as_running(planned), file)
+    roll.planned_settings[node.id] = file
+
+
+def _require_no_loss(
+    roll: Roll, node: Broker, running: RunningSettings, file: NextSettings
+) -> None:
+    read_topics = partial(read_topic_settings, roll.registry, roll.clock)
+    planned = roll.planned_settings.get(node.id)
+    if refusal := describe_refusal(roll, running, file, read_topics, planned):
+        raise EndedEarly(f"{node} was not stopped: {refusal}", code=LOSES_DATA)
 
 
 def _with_current_dynamic(roll: Roll, node: Broker, running: RunningSettings) -> RunningSettings:

@@ -8,14 +8,17 @@ override, or has been removed from the cluster. The record of a discarded settin
 broker applies it, or no longer needs it. The record of the line for tiered storage also ends once
 no topic is tiered. The record of a broker that came back empty ends once it runs again, because
 starting it accepts the loss. --no-configuration-check applies to one run, and ends no record.
+
+If a broker does not report its settings, the file that its process has read stands in for them.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import Refused, RegistryUnavailable
+from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.incident import Incident, Kind, as_sentences
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.changes import LossKind, LostLine, RunningSettings, Unreadable
@@ -36,6 +39,7 @@ from kafka_rolling_restart.roll.trouble.lost_settings import name_lines
 from kafka_rolling_restart.roll.trouble.recorded_fixes import with_recorded_fixes
 from kafka_rolling_restart.rules.discards import is_still_discarded
 from kafka_rolling_restart.rules.hazards import TIERED_STORAGE, find_tiered_topics, is_still_lost
+from kafka_rolling_restart.rules.settings import as_running
 
 
 @dataclass(frozen=True)
@@ -57,12 +61,14 @@ class RecordedLosses:
     commands_of: Callable[[Broker], tuple[str, str]]
     is_ignored: bool  # --no-configuration-check
     election: str  # see `election_command`
+    hosts: Mapping[int, Host] | None  # None until there is a plan
 
     def check_before_plan(self, marker: RecoveryMarker) -> None:
         """Like `check`, but also report the records that do not refuse the run. This comes first,
-        because other messages about a missing broker advise starting it."""
-        records = marker.losses
-        self.check(marker)
+        because other messages about a missing broker advise starting it. Without ``hosts``, it
+        leaves the records that only a host can decide, so call it again with them."""
+        records = [record for record in marker.losses if self._is_due(record)]
+        self._check(marker, records)
         for record in records:
             if record in marker.losses:
                 result = "This run ignores that (--no-configuration-check)"
@@ -86,8 +92,23 @@ class RecordedLosses:
 
     def check(self, marker: RecoveryMarker) -> None:
         """Remove the records that have ended. Raises `Refused` if any other remains."""
+        self._check(marker, marker.losses)
+
+    def _is_due(self, record: RecordedLoss) -> bool:
+        if self.is_ignored:  # no host is checked then
+            return self.hosts is None
+        return self.hosts is not None or not self._needs_host(record)
+
+    def _needs_host(self, record: RecordedLoss) -> bool:
+        node = record.node
+        if not record.loss.lines or not self.registry.observe([node.id])[node.id].is_present:
+            return False
+        running = request_settings(self.registry, self.clock, node, attempts=1)
+        return isinstance(running, Unreadable) and running.is_permanent
+
+    def _check(self, marker: RecoveryMarker, records: Sequence[RecordedLoss]) -> None:
         lasting = []
-        for record in marker.losses:
+        for record in records:
             if finding := self._find_lasting(record):
                 lasting.append(finding)
             else:
@@ -104,6 +125,8 @@ class RecordedLosses:
         if not record.loss.lines:
             return None
         running = request_settings(self.registry, self.clock, node)
+        if isinstance(running, Unreadable) and running.is_permanent:
+            running = self._read_file(record, running)
         if isinstance(running, Unreadable):
             state = f"may be LOSING DATA, but its settings cannot be read ({running.reason})"
             return _Lasting(record, state)
@@ -111,6 +134,18 @@ class RecordedLosses:
         if any(lost.name != TIERED_STORAGE or self._may_have_tiered_topics() for lost in lines):
             return _Lasting(record, "was started, and is LOSING DATA", is_losing=True)
         return None
+
+    def _read_file(self, record: RecordedLoss, error: Unreadable) -> RunningSettings | Unreadable:
+        host = (self.hosts or {}).get(record.node.id)
+        if host is None or self.is_ignored or any(lost.is_dynamic for lost in record.loss.lines):
+            return error
+        file = host.last_configuration.settings or host.preflight(None).settings
+        if file is None:
+            return replace(error, reason=f"{error.reason}; neither can its properties file")
+        if file.is_edited:
+            reason = "its properties file has changed since its start, so it needs a restart"
+            return replace(error, reason=f"{error.reason}; {reason}")
+        return as_running(file)
 
     def _may_have_tiered_topics(self) -> bool:
         own_settings = read_topic_settings(self.registry, self.clock)

@@ -27,6 +27,7 @@ from kafka_rolling_restart.model.verdict import Health, Problem
 from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.roll import plan
 from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
+from kafka_rolling_restart.roll.losses.earlier_discards import require_no_spreading_discard
 from kafka_rolling_restart.roll.losses.foreseen_losses import find_repairs, with_foreseen_losses
 from kafka_rolling_restart.roll.preflight.credentials import warn_of_expiring_certificates
 from kafka_rolling_restart.roll.preflight.effects import NO_CONNECTION, report_effects
@@ -45,7 +46,10 @@ from kafka_rolling_restart.roll.trouble.failed_disks import advise_on_failed_dis
 from kafka_rolling_restart.roll.verify import recorded_settings
 from kafka_rolling_restart.roll.verify.certificates import report_earliest_expiry, with_certificates
 from kafka_rolling_restart.roll.verify.changes import report_changes, with_changes
-from kafka_rolling_restart.roll.verify.protections import with_lost_protections
+from kafka_rolling_restart.roll.verify.protections import (
+    warn_about_open_brokers,
+    with_lost_protections,
+)
 from kafka_rolling_restart.roll.verify.quorum_settings import with_quorum_risks
 from kafka_rolling_restart.roll.waiting import lockouts
 from kafka_rolling_restart.roll.waiting.leaders import WITHOUT_ELECTIONS
@@ -96,6 +100,7 @@ def preflight(
     roll.report.plan(plan_rows(roll.brokers, roll.plan, controller, readings, findings))
     problems = {node_id: finding.problems for node_id, finding in findings.items()}
     report_changes(roll)
+    warn_about_open_brokers(roll)
     for problem, about, brief in list_problems(roll.brokers, problems):
         roll.report.error(problem.text, about, code=problem.code, brief=brief)
     report_notes(roll, findings, ready)
@@ -110,6 +115,7 @@ def preflight(
     general += clients.prepare(roll)
     for problem in general:
         roll.report.error(problem.text, code=problem.code)
+    require_no_spreading_discard(roll)
     if count := sum(map(len, problems.values())) + len(general):
         text = (
             f"the preflight found {counted(count, 'problem')}, see above{home_hint}; no broker "
@@ -434,7 +440,8 @@ def check_dry_run(roll: Roll, lock_holder: str) -> Outcome:
         accept = replication.how_to_accept(roll, verdict)
         text = as_sentences(text, advice, "Nothing was touched", accept)
         suspicions = outages or replication.find_denying_brokers(roll)
-        raise Refused(text, code="cluster-not-healthy", suspicions=suspicions)
+        recorded = recorded_settings.find_incidents(roll)
+        raise Refused(text, code="cluster-not-healthy", incidents=recorded, suspicions=suspicions)
     state = verdict.state
     if (stuck_id := roll.watch.blocking_broker_id) is not None:
         state = f"the cluster is waiting only for broker {stuck_id}"
@@ -452,4 +459,5 @@ def check_dry_run(roll: Roll, lock_holder: str) -> Outcome:
         )
     else:
         line = f"dry run: {state}, and no broker would be restarted; nothing was touched"
-    return Outcome(ExitStatus.DONE, line, code="dry-run-passed")
+    incidents = tuple(recorded_settings.report_lasting(roll))
+    return Outcome(ExitStatus.DONE, line, code="dry-run-passed", incidents=incidents)

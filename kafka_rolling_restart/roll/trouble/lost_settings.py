@@ -1,6 +1,7 @@
 """What a run says about lost lines and discarded settings, and the steps that restore them."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
 from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place, as_sentences
 from kafka_rolling_restart.model.broker import Broker, counted
@@ -114,6 +115,16 @@ def describe_way_past(roll: Roll, lost: LostSettings) -> str:
         intended = " and ".join(f"`{item.intended}`" for item in lost.lines)
         way = f"write {intended} into the file, or {way}"
     return f"If you intend the change, {way}"
+
+
+def describe_way_past_record(roll: Roll, node: Broker, lost: LostSettings) -> str:
+    if not lost.may_be_deleted:
+        return describe_way_past(roll, lost)
+    command = roll.resume([node.id], replace(roll.pace, canary=0, is_attended=True))
+    return (
+        "The setting may have been deleted instead, which looks the same. If you have deleted it, "
+        f"skip the steps, and end the record by confirming the plan of `{command}`"
+    )
 
 
 def describe_undoing(roll: Roll) -> str:

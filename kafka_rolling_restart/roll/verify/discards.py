@@ -17,7 +17,6 @@ from kafka_rolling_restart.rules.discards import (
     find_certain_discard,
     find_fallbacks,
     find_possible_discard,
-    has_dynamic_count,
 )
 
 CHANGES = "setting-changes"
@@ -46,11 +45,7 @@ def find_discard_warning(running: RunningSettings, upcoming: NextSettings | None
 
 
 def warn_about_other_brokers(roll: Roll) -> None:
-    """The roll moves leadership to brokers outside the plan too. They are only asked if the cluster
-    has a dynamic thread count."""
-    known = [item for item in roll.running_settings.values() if isinstance(item, RunningSettings)]
-    if not any(map(has_dynamic_count, known)):
-        return
+    """The roll moves leadership to brokers outside the plan too."""
     planned = {node.id for node in roll.plan}
     for node_id, running in settings_of_all_brokers(roll).items():
         if node_id not in planned and isinstance(running, RunningSettings) and running.discarded:

@@ -6,6 +6,7 @@
    records it. `recorded_settings.py` then holds later runs.
 
 What other brokers run with shows no intent: a damaged one looks like one that was never changed.
+It only adds suspicion about the authorizer, because a record may be missing.
 """
 
 from collections.abc import Mapping, Sequence
@@ -14,7 +15,7 @@ from dataclasses import replace
 from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.base import Readiness
 from kafka_rolling_restart.incident import Kind, as_sentences, with_summaries
-from kafka_rolling_restart.model.broker import Broker
+from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.verdict import Problem
@@ -27,6 +28,7 @@ from kafka_rolling_restart.roll.trouble.lost_settings import (
     describe_discard,
     describe_fixes,
     describe_way_past,
+    describe_way_past_record,
     name_lines,
     protection_incident,
     why_discarded,
@@ -40,6 +42,7 @@ from kafka_rolling_restart.rules.protections import (
     LostSettings,
     as_far_as_known,
     as_if_intact,
+    find_common_authorizer,
     find_lost_at_start,
     find_lost_settings,
 )
@@ -80,6 +83,39 @@ def with_lost_protections(roll: Roll, ready: Mapping[int, Readiness]) -> dict[in
             host = replace(host, warnings=(*host.warnings, warning))
         judged[node_id] = host
     return judged
+
+
+def warn_about_open_brokers(roll: Roll) -> None:
+    """Name the brokers, planned or not, that lack the authorizer of others without a record."""
+    if not _any_broker_has_authorizer(roll):
+        return
+    nodes = [
+        roll.brokers[node_id]
+        for node_id, running in settings_of_all_brokers(roll).items()
+        if isinstance(running, RunningSettings)
+        and AUTHORIZER not in running.static
+        and not _is_authorizer_accounted_for(roll, node_id)
+    ]
+    if not nodes:
+        return
+    text = (
+        f"unlike other brokers, {names(nodes)} {'runs' if len(nodes) == 1 else 'run'} WITHOUT AN "
+        f"AUTHORIZER, so ACLs are NOT ENFORCED there. Add {AUTHORIZER} to the properties file, "
+        "correct whatever writes that file, and restart the broker. If you intend this, write "
+        f"`{AUTHORIZER}=` instead"
+    )
+    roll.report.warn(text, code=BROKEN, is_urgent=True)
+    if not roll.settings.no_confirm:
+        for node in nodes:
+            roll.accepted_lines.setdefault(node.id, set()).add(AUTHORIZER)
+
+
+def _is_authorizer_accounted_for(roll: Roll, node_id: int) -> bool:
+    """Return whether the node's file has the line, or a record already reports its loss."""
+    host = roll.hosts.get(node_id)
+    file = host.last_configuration.settings if host else None
+    record = roll.marker.lost_settings.get(node_id)
+    return any(AUTHORIZER in known.names for known in (file, record and record.lost) if known)
 
 
 def _find_possibly_discarded(roll: Roll, node: Broker, upcoming: NextSettings | None) -> set[str]:
@@ -130,8 +166,11 @@ def _find_on_controller(roll: Roll, node: Broker, file: NextSettings) -> LostSet
 
 
 def _any_broker_has_authorizer(roll: Roll) -> bool:
-    known = filter(None, map(as_far_as_known, settings_of_all_brokers(roll).values()))
-    return any(running.static.get(AUTHORIZER) for running in known)
+    return any(running.static.get(AUTHORIZER) for running in _known_settings(roll))
+
+
+def _known_settings(roll: Roll) -> list[RunningSettings]:
+    return list(filter(None, map(as_far_as_known, settings_of_all_brokers(roll).values())))
 
 
 def _must_keep_authorizer(roll: Roll, controller: Broker) -> bool:
@@ -181,6 +220,9 @@ def check_started_broker(roll: Roll, node: Broker, now: RunningSettings, is_stop
     before = as_far_as_known(roll.running_settings.get(node.id))
     if before is None:
         return
+    if roll.tasks.post_stop:  # they may have dropped the line in an earlier run too
+        expected = find_common_authorizer(_known_settings(roll))
+        before = replace(before, static={**expected, **before.static})
     lost = find_lost_at_start(before, now, roll.planned_settings.get(node.id))
     if is_stopped:
         _record(roll, node, lost)
@@ -224,7 +266,9 @@ def require_protections(roll: Roll) -> None:
     """Raise `EndedEarly` if a restarted node has such a loss."""
     incidents = [item for item in roll.progress.incidents if item.kind is Kind.UNPROTECTED]
     if incidents:
-        lost = roll.marker.lost_settings[incidents[0].broker_ids[0]].lost
+        record = roll.marker.lost_settings[incidents[0].broker_ids[0]]
+        lost = record.lost
         cause = f"its start has discarded its dynamic settings{why_discarded(lost.counts)}"
-        evidence = as_sentences(cause if lost.dynamic else "", describe_way_past(roll, lost))
+        way_past = describe_way_past_record(roll, record.node, lost)
+        evidence = as_sentences(cause if lost.dynamic else "", way_past)
         raise EndedEarly(with_summaries(incidents, evidence), code=BROKEN, incidents=incidents)

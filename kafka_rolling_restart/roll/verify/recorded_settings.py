@@ -2,10 +2,12 @@
 lose. Otherwise, each run would take the cause to one more node.
 
 An unattended run restarts such a node first and alone, because that is the fix, and stops no other
-node until the record has ended. A run with a prompt shows the record, and may go ahead.
+node until the record has ended. A run with a prompt shows the record, and may go ahead. Every run
+lists the incident for as long as the record lasts.
 
-A record ends when its node runs with any value for the line, applies the setting again, or has been
-removed, and when a confirmed plan restarts the node. --no-configuration-check applies to one run.
+A record ends when its node runs with any value for the line, applies any of the settings again, or
+has been removed, and when a confirmed plan restarts the node. --no-configuration-check applies to
+one run.
 """
 
 from collections.abc import Sequence
@@ -20,7 +22,7 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import request_settings
 from kafka_rolling_restart.roll.trouble.lost_settings import (
     BROKEN,
-    describe_way_past,
+    describe_way_past_record,
     name_lines,
     protection_incident,
     with_harms,
@@ -56,9 +58,19 @@ def report_plan(roll: Roll) -> None:
         elif node_id not in planned_ids:
             result = "This plan does not repair it, and may take the same fault to other nodes"
         elif record.lost.names & roll.accepted_lines[node_id]:
-            result = "If you confirm this plan, the run continues even if its restart does not help"
+            result = _describe_confirmation(roll, record)
         text = with_harms(_describe(record), record.lost.lines)
         roll.report.warn(f"{text}. {result}", code=BROKEN, is_urgent=True)
+
+
+def _describe_confirmation(roll: Roll, record: RecordedSettings) -> str:
+    file = roll.planned_settings.get(record.node.id)
+    missing = [lost for lost in record.lost.static if file and lost.name not in file.names]
+    return as_sentences(
+        f"Its properties file still lacks {name_lines(missing)}" if missing else "",
+        "Confirming this plan ENDS THAT RECORD, and the run continues, even if the restart does "
+        "not repair the node",
+    )
 
 
 def _accept(roll: Roll, record: RecordedSettings) -> None:
@@ -99,15 +111,24 @@ def require_repaired(roll: Roll) -> None:
 
 
 def find_incidents(roll: Roll) -> list[Incident]:
-    """Return the incidents of the records that hold this run. The steps for a broker that is left
-    stopped already restore its settings."""
+    """Return the incidents of the records. The steps for a broker that is left stopped already
+    restore its settings."""
     stopped_ids = {node.id for node in roll.data_losses}
-    records = [record for record in _holding(roll) if record.node.id not in stopped_ids]
+    recorded = roll.marker.lost_settings.values()
+    records = [record for record in recorded if record.node.id not in stopped_ids]
     members = roll.registry.observe([record.node.id for record in records]) if records else {}
     return [
         protection_incident(roll, record.node, record.lost, members[record.node.id].is_absent)
         for record in records
     ]
+
+
+def report_lasting(roll: Roll) -> list[Incident]:
+    """Show the incidents of the records at the end of a run that has succeeded, and return them."""
+    incidents = find_incidents(roll)
+    if incidents:
+        roll.report.warn("This run does not repair that", code=BROKEN, incidents=incidents)
+    return incidents
 
 
 def _holding(roll: Roll) -> list[RecordedSettings]:
@@ -136,7 +157,7 @@ def _require_pending(roll: Roll) -> None:
         _describe(record),
         "No other node is stopped until it is seen to be repaired",
         "" if roll.touched else "No broker was touched",
-        describe_way_past(roll, record.lost),
+        describe_way_past_record(roll, record.node, record.lost),
         "To let one run go ahead, add --no-configuration-check",
     )
     incidents = find_incidents(roll)
@@ -147,7 +168,7 @@ def _require_pending(roll: Roll) -> None:
 def clear_if_repaired(roll: Roll, node: Broker, running: RunningSettings) -> None:
     """Judge the record of a broker that has just started, if it has one."""
     if record := roll.marker.lost_settings.get(node.id):
-        _update(roll, record, find_still_lost(record.lost, running))
+        _update(roll, record, find_still_lost(record.lost, running, is_retry=True))
 
 
 def _end_repaired(roll: Roll) -> None:

@@ -45,7 +45,7 @@ from kafka_rolling_restart.roll.verify.protections import check_started_broker, 
 from kafka_rolling_restart.roll.verify.recorded_settings import clear_if_repaired
 from kafka_rolling_restart.rules.discards import find_actual_discard
 from kafka_rolling_restart.rules.protections import as_far_as_known
-from kafka_rolling_restart.rules.settings import AUTHORIZER
+from kafka_rolling_restart.rules.settings import AUTHORIZER, as_running
 
 MEMBERSHIP_POLL_S = 3.0
 OFFSETS_POLL_S = 0.5
@@ -117,23 +117,24 @@ class RejoinCheck:
         with self._lock:
             if self._is_left_stopped:  # a task may have started it again
                 keep_stopped(self._roll, self._node)
-            elif self._judges_settings or self._has_authorizer_line:
+            elif self._judges_settings or self._has_file_to_compare:
                 self._check_file()
             self.raise_if_left_stopped()
 
     @property
-    def _has_authorizer_line(self) -> bool:
+    def _has_file_to_compare(self) -> bool:
         planned = self._roll.planned_settings.get(self._node.id)
-        return planned is not None and planned.has(AUTHORIZER)
+        return planned is not None and (self._node.is_broker or planned.has(AUTHORIZER))
 
     def _check_file(self) -> None:
         roll = self._roll
         node = self._node
         file = self._next_settings = read_file(roll, node)
         record_before_start(roll, node, file)
-        if file is None or self._old_settings is None:
-            return
-        if loss := find_loss_in_file(roll, node, self._old_settings, file):
+        before = self._old_settings
+        if before is None and node.is_broker and node.id in roll.planned_settings:
+            before = as_running(roll.planned_settings[node.id])
+        if file and before and (loss := find_loss_in_file(roll, node, before, file)):
             leave_stopped(roll, node, loss)
 
     def note_mounts(self) -> None:

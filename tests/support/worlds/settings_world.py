@@ -2,7 +2,7 @@
 
 import pytest
 
-from kafka_rolling_restart.errors import Refused, SettingsDenied
+from kafka_rolling_restart.errors import NoListener, Refused, SettingsDenied
 from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
 from tests.simulation.schedule import Schedule
 from tests.support.worlds.jobs import JobWorld
@@ -23,7 +23,8 @@ DEFAULTS = {
 class SettingsWorld(JobWorld):
     """Nodes 1 to 3 are brokers, and 4 to 6 are dedicated controllers. As in Kafka 3.9, a start
     discards the ``dynamic`` settings if the fetchers are out of range, unless it ``has_snapshot``.
-    So does the start of a broker in ``ids_without_key_store``.
+    So does the start of a broker in ``ids_without_key_store``. Only the TLS settings of a listener
+    are those of one broker. The others are cluster-wide.
     """
 
     is_confirmed = False
@@ -32,6 +33,8 @@ class SettingsWorld(JobWorld):
     is_edited = True
     ids_without_key_store = frozenset()
     has_acl = True  # for DescribeConfigs
+    has_listener = True  # that the tool can reach
+    keeps_cluster_wide = False  # as some starts do after a fault in the broker's own settings
 
     def __init__(self, lines=None, version="3.9.1", roles="broker", **schedule):
         self.dynamic = {}
@@ -117,13 +120,19 @@ class SettingsWorld(JobWorld):
 
     def _running_settings(self, node_id):
         static, has_discarded = self._start_of(self.servers[node_id - 1])
+        if not self.has_listener:
+            raise NoListener("the tool cannot connect to the brokers")
         if static.get(AUTHORIZER) and not self.has_acl:
             raise SettingsDenied("an ACL is missing")
         applied = {}
         discarded = {}
         for name, value in self.dynamic.items():
-            if has_discarded and name.startswith("listener.name."):
+            is_cluster_wide = ".ssl." not in name
+            is_lost = has_discarded and not (is_cluster_wide and self.keeps_cluster_wide)
+            if is_lost and name.startswith("listener.name.") and name not in static:
                 continue
-            is_lost = has_discarded and value != (DEFAULTS | static).get(name)
-            (discarded if is_lost else applied)[name] = DynamicSetting(name, value, True)
+            # As in `read_broker`, the loss shows only in a number or the cleanup policy.
+            is_compared = value.lstrip("-").isdecimal() or name == "log.cleanup.policy"
+            shows = is_lost and is_compared and value != (DEFAULTS | static).get(name)
+            (discarded if shows else applied)[name] = DynamicSetting(name, value, is_cluster_wide)
         return RunningSettings(static, DEFAULTS, applied, discarded)

@@ -10,12 +10,21 @@ GENERAL = "ssl.client.auth"
 OWN = "listener.name.client.ssl.client.auth"
 
 
-def listener(protocol):
-    return {"listeners": "CLIENT://:9093", "listener.security.protocol.map": f"CLIENT:{protocol}"}
+def listener(protocol, name="CLIENT", port=9093):
+    return {
+        "listeners": f"{name}://:{port}",
+        "listener.security.protocol.map": f"{name}:{protocol}",
+    }
 
 
 SSL = listener("SSL")
 SASL_SSL = listener("SASL_SSL")
+RENAMED = listener("SSL", "EXTERNAL")
+INHERITED = "listener.name.external.ssl.client.auth"
+BOTH = {
+    "listeners": "CLIENT://127.0.0.1:9093,EXTERNAL://[::1]:9093",
+    "listener.security.protocol.map": "CLIENT:SSL,EXTERNAL:SSL",
+}
 
 
 @pytest.mark.parametrize(
@@ -42,6 +51,22 @@ SASL_SSL = listener("SASL_SSL")
         (SASL_SSL | {GENERAL: "required"}, SASL_SSL, []),
         (SSL | {GENERAL: "required"}, SASL_SSL, []),
         (SASL_SSL | {OWN: "required"}, SASL_SSL | {GENERAL: "required"}, [OWN]),
+        # the listener is renamed
+        (SSL | {OWN: "required"}, RENAMED, [INHERITED]),
+        (SSL | {OWN: "required"}, RENAMED | {OWN: "required"}, [INHERITED]),
+        (SASL_SSL | {OWN: "required"}, listener("SASL_SSL", "EXTERNAL"), [INHERITED]),
+        (SSL | {GENERAL: "required"}, RENAMED, [GENERAL]),
+        (SSL | {GENERAL: "required"}, RENAMED | {GENERAL: "none"}, []),
+        (SSL | {GENERAL: "required"}, RENAMED | {INHERITED: "none"}, []),
+        (SSL | {OWN: "required"}, RENAMED | {INHERITED: "required"}, []),
+        (SSL | {OWN: "required"}, RENAMED | {INHERITED: "none"}, []),
+        (SSL | {OWN: "required"}, RENAMED | {GENERAL: "required"}, []),
+        (SSL | {OWN: "requested"}, RENAMED, []),
+        (SSL | {OWN: "required"}, listener("SASL_PLAINTEXT", "EXTERNAL"), []),
+        # the other name is another listener
+        (SSL | {OWN: "required"}, listener("SSL", "EXTERNAL", port=9094), []),
+        (SSL | {OWN: "required"}, BOTH | {OWN: "required"}, []),
+        (BOTH | {OWN: "required"}, RENAMED, []),
     ],
 )
 def test_line_is_lost_only_if_a_listener_no_longer_requires_certificates(running, file, lost):

@@ -1,5 +1,6 @@
 """Rolls of KRaft brokers whose start discards their dynamic settings."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -330,8 +331,54 @@ def already_discarded(lines=None):
     return world
 
 
-def test_broker_that_already_runs_without_its_settings_gets_an_urgent_warning():
+@pytest.mark.parametrize("options", [[], ["--broker-ids=2"], ["--broker-ids=2", "--dry-run"]])
+def test_unattended_run_is_refused_while_other_brokers_have_the_records_that_one_deletes(options):
     world = already_discarded()
+    world.edit(RAISED)  # a restart with the remedy does not bring its records back
+
+    with pytest.raises(Refused, match="without --no-confirm") as raised:
+        world.run_cli(*options)
+
+    assert raised.value.code == LOSES_DATA
+    assert re.search(
+        f"Stop broker 1 .*{REMEDY}.*Move the directories.*start broker 1",
+        steps_in(raised.value.incidents),
+    )
+    world.restart_by_hand(1)
+    assert world.run_cli().exit_code == 0
+
+
+def test_prompt_shows_the_steps_that_save_those_records():
+    world = already_discarded()
+    world.edit(RAISED)
+    world.is_confirmed = world.is_quiet = True
+
+    assert world.run_cli().exit_code == 0
+    assert world.output.count("Move the directories") == 1
+
+
+def test_discarded_retention_that_puts_no_topic_at_risk_is_not_refused():
+    world = already_discarded()
+    world.edit(RAISED)
+    world.registry.topic_settings = lambda _names: {"topic": {"retention.ms": "1000"}}
+
+    assert world.run_cli().exit_code == 0
+
+
+def test_response_that_is_built_during_a_change_does_not_refuse_the_plan():
+    world = cluster(RETENTION)
+    read = world.registry.running_settings
+    inconsistent = [replace(read(1), overridden_by={}, discarded=read(1).overridden_by)]
+    world.registry.running_settings = lambda node_id: (
+        inconsistent.pop() if node_id == 1 and inconsistent else read(node_id)
+    )
+
+    assert world.run_cli().exit_code == 0
+
+
+def test_discard_on_every_broker_gets_an_urgent_warning():
+    world = already_discarded()
+    world.restart_by_hand(2, 3)
     world.is_quiet = True
 
     assert world.run_cli("--broker-ids=1").exit_code == 0
@@ -342,6 +389,7 @@ def test_broker_that_already_runs_without_its_settings_gets_an_urgent_warning():
 
 def test_such_a_broker_gets_that_warning_outside_the_plan_too():
     world = already_discarded()
+    world.restart_by_hand(2, 3)
     world.edit(RAISED)
 
     assert world.run_cli("--broker-ids=2").exit_code == 0
@@ -349,7 +397,8 @@ def test_such_a_broker_gets_that_warning_outside_the_plan_too():
 
 
 def test_roll_with_the_remedy_applies_the_settings_again():
-    world = already_discarded()
+    world = cluster({"message.max.bytes": "5000000"} | RAISED)
+    world.restart_by_hand(1)
     world.edit(RAISED)
 
     assert world.run_cli().exit_code == 0

@@ -1,8 +1,14 @@
 """A lost line for tiered storage is treated like other lost lines, if a topic is tiered."""
 
+from contextlib import closing
+
 import pytest
 
+from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryDenied
+from kafka_rolling_restart.registry.kafka.client import KafkaClient
+from kafka_rolling_restart.settings.access import KafkaAccess
+from tests.support.fakes.kafka import FakeKafka, FakeState
 from tests.support.worlds.file_world import LOSES_DATA, UPGRADE, FileWorld
 from tests.support.worlds.single_restart import raising
 
@@ -35,6 +41,21 @@ def test_lost_line_is_refused_before_the_first_stop(are_topics_readable):
     assert "Kafka requires deleting the topics" in world.output
     assert "into the file" not in world.output
     assert world.stopped_ids == []
+
+
+def test_topic_whose_settings_are_denied_may_be_tiered():
+    world = tiered_world({})
+    state = FakeState(min_isr={"denied": "TOPIC_AUTHORIZATION_FAILED", "local": 1})
+
+    with FakeKafka(state) as node, closing(KafkaClient(KafkaAccess(), Clock())) as client:
+        world.registry.topic_settings = lambda names: client.topic_settings(
+            node.address, ["denied", "local"], names, timeout=5
+        )
+        with pytest.raises(Refused):
+            world.run()
+
+    assert "will be DELETED in topic denied (" in world.output
+    assert "grant DescribeConfigs on the topics" in world.output
 
 
 def test_broker_is_left_stopped_if_an_upgrade_drops_the_line():

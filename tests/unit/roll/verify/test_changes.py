@@ -275,7 +275,7 @@ def test_request_that_lacks_an_acl_is_not_repeated():
     world.registry.running_settings = deny_request
 
     assert world.run().exit_code == 0
-    assert requested_ids == [1]
+    assert sorted(requested_ids) == [1, 2, 3]
 
 
 def test_upgrade_that_keeps_the_file_prints_no_warning():
@@ -461,7 +461,8 @@ def test_old_process_is_not_judged_while_it_is_still_a_member():
     jvm_numbers = []
 
     def record_request(server):
-        jvm_numbers.append(len(server.jvms))
+        if server.id == 1:
+            jvm_numbers.append(len(server.jvms))
         return OPERATOR_FILE
 
     world.settings_of = record_request

@@ -224,3 +224,53 @@ def test_controller_that_loses_its_authorizer_during_the_restart_stops_the_roll(
     assert world.run_cli("--roles=controllers").exit_code == ExitStatus.ENDED_EARLY
     (node_id,) = world.stopped_ids
     assert_paged_for(world, node_id)
+
+
+OLD_NAME = {
+    "listeners": "CLIENT://:9093",
+    "listener.security.protocol.map": "CLIENT:SSL,EXTERNAL:SSL",
+    "listener.name.client.ssl.client.auth": "required",
+}
+NEW_NAME = {"listeners": "EXTERNAL://:9093"}
+INHERITED = "listener.name.external.ssl.client.auth"
+
+
+@pytest.mark.parametrize("value", ["required", "none"])
+def test_renamed_listener_is_refused_until_its_new_name_has_a_line(value):
+    world = SettingsWorld(OLD_NAME)
+    world.edit(NEW_NAME)
+
+    assert f"Restore {INHERITED}=required in" in world.refusal()
+    world.edit({INHERITED: value})
+    world.is_quiet = True
+    assert world.run_cli().exit_code == 0
+    assert world.output.count("NO LONGER NEED A CERTIFICATE") == (value == "none")
+
+
+def test_prompt_shows_the_harm_of_renaming_a_listener():
+    world = SettingsWorld(OLD_NAME)
+    world.edit(NEW_NAME)
+    world.is_confirmed = world.is_quiet = True
+
+    assert world.run_cli().exit_code == 0
+    assert world.output.count("NO LONGER NEED A CERTIFICATE") == 1
+
+
+def test_listener_that_a_command_renames_stops_the_roll_until_it_has_the_line():
+    world = SettingsWorld(OLD_NAME, post_stop=UPGRADE)
+    world.edit_while_stopped(NEW_NAME)
+
+    assert world.run_cli().exit_code == ExitStatus.ENDED_EARLY
+    assert f"Restore {INHERITED}=required in" in assert_paged_for(world, 1).steps[0].text
+    world.edit({INHERITED: "required"})
+    assert world.run_cli().exit_code == 0
+
+
+def test_move_to_a_new_listener_on_another_port_finishes():
+    world = SettingsWorld(OLD_NAME)
+    world.is_quiet = True
+
+    for listeners in ("CLIENT://:9093,EXTERNAL://:9094", "EXTERNAL://:9094"):
+        world.edit({"listeners": listeners})
+        assert world.run_cli().exit_code == 0
+        assert world.output == ""

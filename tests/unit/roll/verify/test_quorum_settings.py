@@ -139,7 +139,8 @@ def test_authorizer_is_refused_only_if_the_harm_is_likely(super_users, brokers, 
     world = QuorumWorld()
     world.super_users = super_users
     if brokers == "one authorizer":
-        world.settings_of = lambda server: AUTHORIZER if server.id == 3 else {}
+        switched_off = dict.fromkeys(AUTHORIZER, "")
+        world.settings_of = lambda server: AUTHORIZER if server.id == 3 else switched_off
     elif brokers == "unknown":
         world.registry.running_settings = raising(RegistryDenied("no DescribeConfigs ACL"))
 

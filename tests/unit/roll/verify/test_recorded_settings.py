@@ -9,6 +9,7 @@ from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryUnavailabl
 from kafka_rolling_restart.incident import Kind
 from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.procedure import steps_of
+from kafka_rolling_restart.roll.preflight.preflight import check_dry_run
 from kafka_rolling_restart.roll.trouble.left_down import adding_to_refusal
 from kafka_rolling_restart.roll.verify import recorded_settings
 from tests.simulation.schedule import TaskBehaviour
@@ -239,10 +240,37 @@ def test_prompt_or_option_lets_one_run_go_ahead_and_keeps_the_record(world, is_c
     world.is_confirmed = is_confirmed
     world.is_quiet = True
 
-    assert world.run_job("--broker-ids=1", *options).code == "done"
+    outcome = world.run_job("--broker-ids=1", *options)
+
+    assert (outcome.status, outcome.code, world.gauge) == (ExitStatus.DONE, "done", 1)
+    assert [incident.broker_ids for incident in outcome.incidents] == [(2,)]
     assert "broker 2 (n2) had lost" in world.output
+    assert f"Restore {AUTHORIZER}=StandardAuthorizer in" in world.output
     world.is_confirmed = False
     assert world.run_job("--broker-ids=1").status == ExitStatus.REFUSED
+
+
+def test_dry_run_with_a_prompt_lists_the_incident(world):
+    world.is_confirmed = True
+    world.arguments = ("--broker-ids=1", "--dry-run")
+
+    outcome = check_dry_run(world.make_roll(), lock_holder="")
+
+    assert outcome.status == ExitStatus.DONE
+    assert [incident.broker_ids for incident in outcome.incidents] == [(2,)]
+
+
+@pytest.mark.parametrize("can_read_files", [True, False])
+def test_prompt_says_that_confirming_ends_the_record(world, can_read_files):
+    world.is_confirmed = world.is_quiet = True
+    world.can_read_files = can_read_files
+
+    outcome = world.run_job()
+
+    (warning,) = [line for line in world.console.errors if "had lost" in line]
+    assert (f"file still lacks `{AUTHORIZER}=" in warning) is can_read_files
+    assert "ENDS THAT RECORD" in warning
+    assert (outcome.code, outcome.incidents, world.lock.marker) == ("done", (), "")
 
 
 def test_confirmed_restart_ends_the_record_of_a_setting_that_was_deleted_on_purpose(tmp_path):

@@ -1,0 +1,92 @@
+"""If a broker does not report its settings, the file from before its stop stands in for them."""
+
+import pytest
+
+from kafka_rolling_restart.errors import ExitStatus
+from kafka_rolling_restart.incident import Kind
+from tests.simulation.schedule import TaskBehaviour
+from tests.support.worlds.file_world import LOSES_DATA, UPGRADE, was_restarted
+from tests.support.worlds.settings_world import AUTHORIZER, SettingsWorld
+
+HOURS = "log.retention.hours"
+LINES = {HOURS: "720", AUTHORIZER: "StandardAuthorizer"}
+
+
+@pytest.fixture(params=["has_acl", "has_listener"])
+def cluster(request, tmp_path):
+    def make(lines=LINES, **schedule):
+        world = SettingsWorld(lines, **schedule)
+        world.metrics_path = tmp_path / "roll.prom"
+        world.is_edited = False
+        setattr(world, request.param, False)
+        return world
+
+    return make
+
+
+def left_stopped(cluster):
+    world = cluster(post_stop=UPGRADE)
+    world.edit_while_stopped({HOURS: None})
+    outcome = world.run_job()
+    assert (outcome.status, outcome.code) == (ExitStatus.BROKER_DOWN, LOSES_DATA)
+    world.edit_while_stopped({})
+    return world
+
+
+def test_broker_is_left_stopped_if_a_command_drops_its_retention(cluster):
+    world = left_stopped(cluster)
+
+    assert not was_restarted(world.servers[0])
+    assert f"Restore {HOURS}=720 in" in world.outcome.steps[0].text
+
+
+@pytest.mark.parametrize("options", [[], ["--broker-ids=2"]])
+@pytest.mark.parametrize("lines", [{HOURS: "720"}, {"log.retention.ms": "604800000"}])
+def test_record_ends_once_the_broker_has_started_with_a_corrected_file(cluster, lines, options):
+    world = left_stopped(cluster)
+    assert world.run_job(*options).code == LOSES_DATA
+
+    world.edit(lines, [1])
+    world.restart_by_hand(1)
+
+    assert world.run_job(*options).code == "done"
+    assert not world.lock.marker
+
+
+@pytest.mark.parametrize("lines", [{}, {HOURS: "720"}])
+def test_record_lasts_if_the_broker_has_started_before_the_correction(cluster, lines):
+    world = left_stopped(cluster)
+    world.restart_by_hand(1)
+    world.edit(lines, [1])
+
+    outcome = world.run_job("--broker-ids=2")
+
+    assert outcome.status == ExitStatus.REFUSED
+    assert [incident.kind for incident in outcome.incidents] == [Kind.DATA_LOSS]
+
+
+def test_line_that_a_pre_stop_task_drops_prevents_the_stop(cluster):
+    world = cluster(pre_stop=TaskBehaviour(duration_s=5))
+    world.after_plan = lambda: world.edit({HOURS: None})
+
+    assert world.run_job().code == LOSES_DATA
+    assert world.stopped_ids == []
+
+
+@pytest.mark.parametrize("lines", [{}, {HOURS: "24"}, {"num.io.threads": "16"}])
+def test_ordinary_upgrade_finishes(cluster, lines):
+    world = cluster(pre_stop=TaskBehaviour(duration_s=5), post_stop=UPGRADE)
+    world.edit_while_stopped(lines)
+
+    assert world.run_job().code == "done"
+
+
+@pytest.mark.parametrize("is_after_plan", [False, True])
+def test_file_that_no_step_of_the_run_changes_is_not_refused(cluster, is_after_plan):
+    world = cluster(post_stop=UPGRADE)
+    if is_after_plan:
+        world.after_plan = lambda: world.edit({HOURS: None})
+    else:
+        world.edit({HOURS: None})
+
+    assert world.run_job().code == "done"
