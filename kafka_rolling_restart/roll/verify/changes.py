@@ -189,7 +189,9 @@ def _report_not_compared(roll: Roll) -> None:
             text += ", so a lost line shows only after a restart: the check on the host did not run"
         elif running.is_permanent:
             exception = ", except for the authorizer" if running.has_authorizer else ""
-            text += f", so lost lines are not detected{exception}: {running.reason}"
+            text += (
+                f", so lines that are already lost are not detected{exception}: {running.reason}"
+            )
         else:
             text += f": {running.reason}. A roll requests them again before each stop"
             roll.report.warn(text, code=CHANGES, is_urgent=roll.settings.dry_run)

@@ -346,7 +346,8 @@ def test_failed_settings_request_is_reported_as_not_compared():
 
     (line,) = world.lines_with("setting-changes")
     assert (
-        "brokers 1-3 were not compared, so lost lines are not detected: an ACL is missing" in line
+        "brokers 1-3 were not compared, so lines that are already lost are not detected: an ACL"
+        in line
     )
     assert not any(record.were_settings_compared for record in world.roll.progress.records)
 
