@@ -16,7 +16,7 @@ TopicSettings = Mapping[str, Mapping[str, str] | None]
 class DynamicSetting(NamedTuple):
     name: str
     value: str | None  # None for a secret
-    is_cluster_wide: bool
+    is_cluster_wide: bool | None  # None if it is unknown
 
 
 @dataclass(frozen=True)

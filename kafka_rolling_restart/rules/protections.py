@@ -20,6 +20,7 @@ from kafka_rolling_restart.rules.discards import (
     RejectedCount,
     find_actual_discard,
     find_fallbacks,
+    is_listener_tls,
     is_seen_applied,
 )
 from kafka_rolling_restart.rules.hazards import describe_harm
@@ -131,8 +132,11 @@ def as_if_intact(running: RunningSettings, recorded: LostSettings) -> RunningSet
     running = replace(running, static={**static, **running.static})
     if not recorded.dynamic:
         return running
+    # The record has no scope, but TLS settings cannot be cluster-wide.
     unlisted = {
-        lost.name: DynamicSetting(lost.name, values[lost.name], is_cluster_wide=False)
+        lost.name: DynamicSetting(
+            lost.name, values[lost.name], False if is_listener_tls(lost.name) else None
+        )
         for lost in recorded.dynamic
         if LISTENER_PREFIX.match(lost.name)
     }
@@ -140,18 +144,14 @@ def as_if_intact(running: RunningSettings, recorded: LostSettings) -> RunningSet
     return replace(running, overridden_by=applied, discarded={})
 
 
-def find_still_lost(
-    recorded: LostSettings, running: RunningSettings, is_retry: bool = False
-) -> LostSettings:
-    """A broker that applies a recorded setting again has been repaired, so those that it does not
-    list were deleted. With ``is_retry``, it was restarted without a known repair. A cluster-wide
-    setting then shows none, because those survive some starts that discard the broker's own."""
-    names = {lost.name for lost in recorded.dynamic}
-    is_repaired = not running.discarded and any(
-        is_seen_applied(setting, running) and not (is_retry and setting.is_cluster_wide)
-        for name, setting in running.overridden_by.items()
-        if name in names
-    )
-    if is_repaired:
-        recorded = LostSettings(recorded.static)
+def find_still_lost(recorded: LostSettings, running: RunningSettings) -> LostSettings:
     return find_lost_at_start(as_if_intact(running, recorded), running)
+
+
+def applies_any_again(recorded: LostSettings, running: RunningSettings) -> bool:
+    """Return whether a broker applies a dynamic setting that it had discarded, and lists none that
+    it does not apply. That is no proof of a repair, because the settings of one scope survive some
+    starts that discard those of the other."""
+    names = {lost.name for lost in recorded.dynamic}.intersection(running.overridden_by)
+    is_applied = any(is_seen_applied(running.overridden_by[name], running) for name in names)
+    return is_applied and not running.discarded

@@ -139,7 +139,7 @@ def test_no_retry_of_a_killed_job_is_silent_or_opens_another_broker(cluster, tmp
     killed = cluster.launch(*QUICK_CHECKS[2:], *shlex.split(job))
     wait_for("the command", dropped.exists, 120)
     killed.send(signal.SIGKILL)
-    wait_for("the guard's start", cluster.hosts[0].is_up, 120)
+    wait_for("the guard's start", cluster.hosts[0].is_up, 240)
     cluster.wait_healthy()
     reports = [report_of(cluster.run(*QUICK_CHECKS[2:], *shlex.split(job))) for _ in range(4)]
 

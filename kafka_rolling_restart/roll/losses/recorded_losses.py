@@ -22,6 +22,7 @@ from kafka_rolling_restart.hosts.host import Host
 from kafka_rolling_restart.incident import Incident, Kind, as_sentences
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.changes import LossKind, LostLine, RunningSettings, Unreadable
+from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.output.report import Report
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.losses.loss_messages import (
@@ -49,6 +50,7 @@ class _Lasting:
     record: RecordedLoss
     state: str
     is_losing: bool = False
+    needs_restart: bool = False  # only a new process shows that it has read its file
 
 
 @dataclass(frozen=True)
@@ -125,27 +127,25 @@ class RecordedLosses:
         if not record.loss.lines:
             return None
         running = request_settings(self.registry, self.clock, node)
-        if isinstance(running, Unreadable) and running.is_permanent:
-            running = self._read_file(record, running)
         if isinstance(running, Unreadable):
             state = f"may be LOSING DATA, but its settings cannot be read ({running.reason})"
-            return _Lasting(record, state)
+            file = self._read_file(record) if running.is_permanent else None
+            if file is None:
+                return _Lasting(record, state)
+            if file.is_edited:
+                state += ", and its properties file has changed since its start"
+                return _Lasting(record, state, needs_restart=True)
+            running = as_running(file)
         lines = [lost for lost in record.loss.lines if _is_lasting(lost, running)]
         if any(lost.name != TIERED_STORAGE or self._may_have_tiered_topics() for lost in lines):
             return _Lasting(record, "was started, and is LOSING DATA", is_losing=True)
         return None
 
-    def _read_file(self, record: RecordedLoss, error: Unreadable) -> RunningSettings | Unreadable:
+    def _read_file(self, record: RecordedLoss) -> NextSettings | None:
         host = (self.hosts or {}).get(record.node.id)
         if host is None or self.is_ignored or any(lost.is_dynamic for lost in record.loss.lines):
-            return error
-        file = host.last_configuration.settings or host.preflight(None).settings
-        if file is None:
-            return replace(error, reason=f"{error.reason}; neither can its properties file")
-        if file.is_edited:
-            reason = "its properties file has changed since its start, so it needs a restart"
-            return replace(error, reason=f"{error.reason}; {reason}")
-        return as_running(file)
+            return None
+        return host.last_configuration.settings or host.preflight(None).settings
 
     def _may_have_tiered_topics(self) -> bool:
         own_settings = read_topic_settings(self.registry, self.clock)
@@ -169,6 +169,8 @@ class RecordedLosses:
             node = finding.record.node
             loss = finding.record.loss
             when = "NOW" if finding.is_losing else f"if it is running without {what_is_lost(loss)}"
+            if finding.needs_restart:
+                when = "in any case, because only a new process shows that it has read its file"
             stops.append(stop_step(node, self.commands_of(node)[0], when))
             losses[node] = replace(loss, has_run=loss.has_run or finding.is_losing)
         steps = recovery_steps(

@@ -11,7 +11,7 @@ A broker can also be back long before it responds to those requests. The check t
 
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from kafka_rolling_restart.errors import BrokerDown
@@ -30,7 +30,11 @@ from kafka_rolling_restart.roll.losses.leave_stopped import (
     leave_stopped,
     stop_if_seen_running,
 )
-from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA, data_loss_error
+from kafka_rolling_restart.roll.losses.loss_messages import (
+    LOSES_DATA,
+    MAY_BE_OVERRIDDEN,
+    data_loss_error,
+)
 from kafka_rolling_restart.roll.losses.lost_lines import (
     find_loss_after_start,
     find_loss_in_file,
@@ -135,6 +139,8 @@ class RejoinCheck:
         if before is None and node.is_broker and node.id in roll.planned_settings:
             before = as_running(roll.planned_settings[node.id])
         if file and before and (loss := find_loss_in_file(roll, node, before, file)):
+            if self._old_settings is None:
+                loss = replace(loss, reason=f"{loss.reason}. {MAY_BE_OVERRIDDEN}")
             leave_stopped(roll, node, loss)
 
     def note_mounts(self) -> None:

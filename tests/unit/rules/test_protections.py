@@ -63,6 +63,7 @@ BOTH = {
         (SSL | {OWN: "required"}, RENAMED | {GENERAL: "required"}, []),
         (SSL | {OWN: "requested"}, RENAMED, []),
         (SSL | {OWN: "required"}, listener("SASL_PLAINTEXT", "EXTERNAL"), []),
+        (SSL | {OWN: "required"}, RENAMED | {GENERAL: "none"}, [INHERITED]),
         # the other name is another listener
         (SSL | {OWN: "required"}, listener("SSL", "EXTERNAL", port=9094), []),
         (SSL | {OWN: "required"}, BOTH | {OWN: "required"}, []),

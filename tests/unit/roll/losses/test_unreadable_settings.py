@@ -38,6 +38,7 @@ def test_broker_is_left_stopped_if_a_command_drops_its_retention(cluster):
 
     assert not was_restarted(world.servers[0])
     assert f"Restore {HOURS}=720 in" in world.outcome.steps[0].text
+    assert "A dynamic setting may prevent that" in world.outcome.line
 
 
 @pytest.mark.parametrize("options", [[], ["--broker-ids=2"]])
@@ -63,6 +64,7 @@ def test_record_lasts_if_the_broker_has_started_before_the_correction(cluster, l
 
     assert outcome.status == ExitStatus.REFUSED
     assert [incident.kind for incident in outcome.incidents] == [Kind.DATA_LOSS]
+    assert "if it is running" not in outcome.steps[0].text
 
 
 def test_line_that_a_pre_stop_task_drops_prevents_the_stop(cluster):

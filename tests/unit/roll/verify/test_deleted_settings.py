@@ -2,10 +2,12 @@
 
 import re
 import shlex
+from dataclasses import replace
 
 import pytest
 
 from kafka_rolling_restart.errors import ExitStatus
+from kafka_rolling_restart.model.changes import DynamicSetting
 from tests.support.worlds.file_world import UPGRADE
 from tests.support.worlds.settings_world import FETCHERS, SettingsWorld
 
@@ -107,6 +109,25 @@ def test_record_ends_once_any_of_its_settings_applies_again(cluster, deleted, ke
 
     assert world.run_job("--broker-ids=2,3").code == "done"
     assert not world.lock.marker
+
+
+def test_record_that_only_another_scope_ends_leaves_an_urgent_warning(cluster):
+    world = discarded(cluster, KEY_STORE | MAX_BYTES)
+    world.keeps_cluster_wide = world.is_quiet = True
+    world.restart_by_hand(1)
+
+    world.run_job("--started-before=9d")
+
+    assert world.output.count("ssl.keystore.location`, which is treated as deleted") == 1
+
+
+def test_own_key_store_does_not_end_the_record_of_a_cluster_wide_count(cluster):
+    world = discarded(cluster, {THREADS: "12"}, version="4.1.1")
+    read = world.registry.running_settings
+    own = {name: DynamicSetting(name, path, False) for name, path in KEY_STORE.items()}
+    world.registry.running_settings = lambda node_id: replace(read(node_id), overridden_by=own)
+
+    assert world.run_job("--broker-ids=2,3").status == ExitStatus.REFUSED
 
 
 def test_record_ends_once_the_broker_has_read_the_setting_from_its_file(cluster):
