@@ -199,3 +199,4 @@ class Placement:
     unknown: str = ""  # why some min.insync.replicas, or the reassignments, are not known
     # the topics whose min.insync.replicas is each broker's: neither they nor the cluster set one
     inheriting_min_isr: frozenset[str] = frozenset()
+    inheriting_cluster_min_isr: frozenset[str] = frozenset()  # those with the cluster-wide one

@@ -16,7 +16,11 @@ from kafka_rolling_restart.model.changes import Change, RunningSettings, Status
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 from kafka_rolling_restart.rules.controller_settings import ALLOW_EVERYONE, with_cluster_effect
 from kafka_rolling_restart.rules.hazards import describe_harm
-from kafka_rolling_restart.rules.listeners import find_harmful_old_lines
+from kafka_rolling_restart.rules.listeners import (
+    find_harmful_old_lines,
+    find_tls_listeners,
+    own_setting,
+)
 from kafka_rolling_restart.rules.overrides import (
     as_dynamic_value,
     describe_override,
@@ -33,6 +37,7 @@ from kafka_rolling_restart.rules.settings import (
 HIDDEN = "(hidden)"
 NOT_SET = "(not set)"
 PLAIN_TYPES = ("SHORT", "INT", "LONG", "DOUBLE", "BOOLEAN")
+STORE_LOCATIONS = ("ssl.keystore.location", "ssl.truststore.location")
 MIN_SIMILARITY = 0.85  # of a misspelled name; plugins have names that Kafka does not know
 
 
@@ -42,8 +47,6 @@ def compare(
     """Return the edits that the next start will read, in the order of their names. With
     ``is_upgrade``, that start runs another version of Kafka."""
     changes = []
-    # A command that applies an edit reaches the Kafka that is still running.
-    for_running = replace(upcoming, version="") if is_upgrade else upcoming
     harmful_old_lines = find_harmful_old_lines(running, upcoming) if is_upgrade else set()
     for name in sorted(upcoming.names.union(running.static)):
         if name in upcoming.repeated and upcoming.is_edited:
@@ -54,7 +57,7 @@ def compare(
         if name in harmful_old_lines:
             change = _describe_ignored_address(name, upcoming)
         elif name not in upcoming.unknown:
-            change = _compare_setting(name, running, for_running)
+            change = _compare_setting(name, running, upcoming)
         elif name not in running.static:
             change = _describe_unknown(name, upcoming)
         else:
@@ -121,7 +124,32 @@ def _with_effect(change: Change, running: RunningSettings, upcoming: NextSetting
         change = replace(change, note="the default: the line is gone")
     if harm := describe_harm(change.name, running, upcoming):
         change = replace(change.with_note(harm), is_risky=True)
+    if change.name in STORE_LOCATIONS:
+        return _with_dynamic_stores(change, running, upcoming)
     return change
+
+
+def _with_dynamic_stores(
+    change: Change, running: RunningSettings, upcoming: NextSettings
+) -> Change:
+    """A listener's dynamic store, which a certificate reload leaves, overrides the general one."""
+    own_names = {
+        listener: own_setting(listener, change.name)
+        for listener in find_tls_listeners(running, upcoming)
+    }
+    in_use = {
+        listener: running.dynamic[name] or HIDDEN
+        for listener, name in own_names.items()
+        if name in running.dynamic and running.dynamic[name] != change.new
+    }
+    if not in_use:
+        return change
+    stores = " and ".join(f"{listener} at {path}" for listener, path in in_use.items())
+    change = change.with_note(f"a dynamic setting keeps the store of listener {stores}")
+    has_effect = any(
+        listener not in in_use and not upcoming.has(name) for listener, name in own_names.items()
+    )
+    return change if has_effect else replace(change, status=Status.NO_EFFECT)
 
 
 def _shown(value: str, is_set: bool) -> str:

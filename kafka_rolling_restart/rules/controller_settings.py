@@ -9,7 +9,6 @@ from dataclasses import replace
 
 from kafka_rolling_restart.model.changes import Change, RunningSettings, Status
 from kafka_rolling_restart.model.next_settings import NextSettings
-from kafka_rolling_restart.rules.overrides import SET_RETENTION_FIRST, may_reset_retention
 from kafka_rolling_restart.rules.settings import (
     AUTHORIZER,
     MIN_ISR,
@@ -105,13 +104,9 @@ def _begins_migration(running: RunningSettings | None, upcoming: NextSettings) -
     return old(MIGRATION).lower() != "true" if running else upcoming.is_edited
 
 
-def describe_lower_min_isr(
-    brokers: Iterable[BrokerSettings], connection: str, is_upgrade: bool = False
-) -> str:
-    """Return a warning if a cluster-wide min ISR is lower than that of the files, or "".
-    ``connection`` has the options with which Kafka's tools reach the cluster."""
+def find_lower_min_isr(brokers: Iterable[BrokerSettings]) -> tuple[int, int] | None:
+    """Return the min ISR of the files and the cluster-wide one, if that is lower."""
     values = []
-    resets_retention = False
     for running, upcoming in brokers:
         dynamic = running and find_override(MIN_ISR, running)
         if running is None or not dynamic or not dynamic.is_cluster_wide:
@@ -121,19 +116,4 @@ def describe_lower_min_isr(
         in_cluster = (dynamic.value or "").strip()
         if in_file.isdecimal() and in_cluster.isdecimal() and int(in_cluster) < int(in_file):
             values.append((int(in_file), int(in_cluster)))
-        running_version = upcoming.version if upcoming and not is_upgrade else ""
-        resets_retention |= may_reset_retention(running, running_version)
-    if not values:
-        return ""
-    intended, actual = min(values)
-    text = (
-        f"a cluster-wide dynamic setting keeps {MIN_ISR} at {actual}, although the properties "
-        f"files have {intended}. Before you raise it, check for topics with {intended} replicas or "
-        "fewer, which could then reject writes with acks=all"
-    )
-    if resets_retention:
-        return f"{text}. Also, {SET_RETENTION_FIRST}"
-    return (
-        f"{text}. To raise it: `kafka-configs.sh {connection} --alter --entity-type brokers "
-        f"--entity-default --add-config {MIN_ISR}={intended}`"
-    )
+    return min(values, default=None)

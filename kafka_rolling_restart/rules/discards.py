@@ -18,21 +18,15 @@ from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.rules.changes import as_read_at_start, is_same_value
 from kafka_rolling_restart.rules.hazards import HAZARDS, describe_harm, describe_lost_line
 from kafka_rolling_restart.rules.listeners import is_listener_gone
-from kafka_rolling_restart.rules.settings import LISTENER_PREFIX, ROLES, in_effect
-
-THREAD_COUNTS = (
-    "background.threads",
-    "log.cleaner.threads",
-    "num.io.threads",
-    "num.network.threads",
-    "num.recovery.threads.per.data.dir",
-    "num.replica.fetchers",
-    "remote.log.manager.copier.thread.pool.size",
-    "remote.log.manager.expiration.thread.pool.size",
-    "remote.log.manager.follower.thread.pool.size",
-    "remote.log.reader.threads",
+from kafka_rolling_restart.rules.settings import (
+    LISTENER_PREFIX,
+    NUMBER,
+    ROLES,
+    accepts_count,
+    in_effect,
+    is_thread_count,
 )
-NUMBER = re.compile(r"-?\d+")
+
 # Apache Kafka before 4.1, and the same releases of Confluent Platform, which are those before 8.1.
 # Later ones keep the settings if the broker's last metadata snapshot has them.
 ALWAYS_DISCARDS = re.compile(r"[23][.]|4[.]0[.]|([67][.]\d+|8[.]0)[.]\d+-c")
@@ -56,10 +50,6 @@ class Discard:
     settings: Mapping[str, DynamicSetting] = field(default_factory=dict)
     counts: tuple[RejectedCount, ...] = ()
     """The cause, if it is known."""
-
-
-def is_thread_count(name: str) -> bool:
-    return LISTENER_PREFIX.sub("", name) in THREAD_COUNTS
 
 
 def is_listener_tls(name: str) -> bool:
@@ -144,7 +134,7 @@ def _find_rejected_counts(
         if dynamic.isdecimal() and new(in_file).isdecimal() and not is_listener_gone(name, running):
             is_edited = in_file in upcoming.values and new(in_file) != old(in_file)
             count = RejectedCount(name, int(dynamic), int(new(in_file)), is_edited)
-            if not count.at_start // 2 <= count.dynamic <= count.at_start * 2:
+            if not accepts_count(count.at_start, count.dynamic):
                 counts.append(count)
     return tuple(counts)
 

@@ -6,7 +6,7 @@ Kafka applies the value of a partition's leader, so the harm begins once a resta
 
 import re
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.model.broker import counted
 from kafka_rolling_restart.model.changes import RunningSettings
@@ -82,6 +82,17 @@ def find_harm_during_restarts(
         f"new messages (Kafka 3.7 and later): {list_harmed_topics(list(topics))}"
     )
     return _describe(change, topics, effect)
+
+
+def find_topics_harmed_by_cluster_value(
+    old: int, new: int, versions: Collection[str], placement: Placement, broker_ids: Collection[int]
+) -> list[str]:
+    """Return the topics that a higher cluster-wide value harms, if the brokers run ``versions``."""
+    is_capped = bool(versions) and all(item and not WITHOUT_CAP.match(item) for item in versions)
+    change = RaisedMinIsr(old, new, is_capped)
+    placement = replace(placement, inheriting_min_isr=placement.inheriting_cluster_min_isr)
+    for_good = _find_topics(placement, broker_ids, change.blocks_for_good)
+    return sorted(for_good | _find_topics(placement, broker_ids, change.blocks_during_restarts))
 
 
 def _find_topics(

@@ -25,6 +25,19 @@ SYNONYMS = (
     ("log.roll.ms", "log.roll.hours"),
     ("log.roll.jitter.ms", "log.roll.jitter.hours"),
 )
+THREAD_COUNTS = (
+    "background.threads",
+    "log.cleaner.threads",
+    "num.io.threads",
+    "num.network.threads",
+    "num.recovery.threads.per.data.dir",
+    "num.replica.fetchers",
+    "remote.log.manager.copier.thread.pool.size",
+    "remote.log.manager.expiration.thread.pool.size",
+    "remote.log.manager.follower.thread.pool.size",
+    "remote.log.reader.threads",
+)
+NUMBER = re.compile(r"-?\d+")
 # The lines of an inline key become names if their backslashes are lost. Settings.java has the same.
 PLAUSIBLE_NAME = re.compile(r"[A-Za-z][\w-]{0,60}[._][\w.-]{1,120}", re.ASCII)
 LISTENER_PREFIX = re.compile(r"\Alistener\.name\.[^.]+\.")
@@ -36,6 +49,15 @@ Lookup = Callable[[str], str]
 def synonyms_of(name: str) -> tuple[str, ...]:
     """Return the names of a setting, including this one, in their order of precedence."""
     return next((group for group in SYNONYMS if name in group), (name,))
+
+
+def is_thread_count(name: str) -> bool:
+    return LISTENER_PREFIX.sub("", name) in THREAD_COUNTS
+
+
+def accepts_count(current: int, dynamic: int) -> bool:
+    """Return whether Kafka changes a thread count to this dynamic value."""
+    return current // 2 <= dynamic <= current * 2
 
 
 def find_override(name: str, running: RunningSettings) -> DynamicSetting | None:

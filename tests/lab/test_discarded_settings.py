@@ -251,3 +251,35 @@ def test_broker_that_has_discarded_its_retention_by_hand_is_refused_and_no_recor
     lab.wait_healthy()
     run(lab, "")
     assert count_records_after_election(lab) == RECORDS
+
+
+def test_count_that_was_raised_since_the_last_snapshot_applies_after_the_next_one(boot):
+    """A short interval between the snapshots stands in for the hour of the printed step."""
+    lab = boot(SnapshotLab, version="4.1", controllers=1)
+    host = lab.hosts[0]
+
+    def wait_for_snapshot():
+        metadata = host.directory / "data" / "__cluster_metadata-0"
+        earlier = set(metadata.glob("*.checkpoint"))
+        wait_for("a new snapshot", lambda: bool(set(metadata.glob("*.checkpoint")) - earlier), 180)
+
+    def change_interval(old_ms, new_ms):
+        edit([host], f"snapshot.interval.ms={old_ms}", f"snapshot.interval.ms={new_ms}")
+        host.restart()
+        lab.wait_healthy()
+
+    def let_an_hour_pass():
+        change_interval(3_600_000, 2000)
+        wait_for_snapshot()
+
+    set_dynamic(lab, {FETCHERS: "2"})
+    wait_for_snapshot()
+    change_interval(2000, 3_600_000)
+    edit(lab.hosts, "", f"{FETCHERS}=8\n")
+    for count in ("4", "8"):
+        set_dynamic(lab, {FETCHERS: count})
+
+    report = report_of(run(lab, f"{AS_JSON} --broker-ids 1", ExitCode.ENDED_EARLY))
+
+    follow_restart_steps(lab, report, {"run for an hour": let_an_hour_pass})
+    assert "has been resolved" in run(lab, "--started-before 9d").output

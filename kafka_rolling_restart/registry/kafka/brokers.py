@@ -407,6 +407,7 @@ class Brokers:
             reassigned=len(moving),
             unknown="; ".join(filter(None, [minimums.unknown, denied])),
             inheriting_min_isr=minimums.of_broker,
+            inheriting_cluster_min_isr=minimums.of_cluster,
         )
 
     def _minimums(

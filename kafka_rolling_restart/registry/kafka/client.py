@@ -119,6 +119,7 @@ class Minimums(NamedTuple):
     unknown: str = ""  # why other topics are missing
     # topics with no value of their own or of the cluster, so that each broker applies its own
     of_broker: frozenset[str] = frozenset()
+    of_cluster: frozenset[str] = frozenset()  # topics that have the cluster-wide value
 
 
 class KafkaClient:
@@ -445,6 +446,7 @@ class KafkaClient:
             unknown = ""
             denied = []
             of_broker = set()
+            of_cluster = set()
             for result in session.ask(request).results:
                 error = error_name(result.error_code)
                 entries = [config for config in result.configs or () if config.name == MIN_IN_SYNC]
@@ -453,6 +455,8 @@ class KafkaClient:
                     # before Kafka 1.1, there is only `is_default`
                     if entries[0].is_default or entries[0].config_source in BROKER_CONFIG_SOURCES:
                         of_broker.add(result.resource_name)
+                    elif entries[0].config_source == configs.OF_CLUSTER:
+                        of_cluster.add(result.resource_name)
                 elif error == TOPIC_DENIED:
                     denied.append(result.resource_name)
                 elif error != "UNKNOWN_TOPIC_OR_PARTITION":  # it was deleted
@@ -460,7 +464,7 @@ class KafkaClient:
             if denied:
                 acl_options = f"--operation DescribeConfigs {topics_option(denied, anything)}"
                 unknown = session.missing_permission(TOPIC_DENIED, acl_options)
-            return Minimums(by_topic, unknown, frozenset(of_broker))
+            return Minimums(by_topic, unknown, frozenset(of_broker), frozenset(of_cluster))
 
     def throttles(
         self, address: Address, topics: Sequence[str], timeout: float

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from kafka_rolling_restart.model.broker import ranges
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.verify.changes import connection_options
+from kafka_rolling_restart.roll.verify.config_commands import connection_options
 
 
 def report_how_to_finalise(roll: Roll) -> None:

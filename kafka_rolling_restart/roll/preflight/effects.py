@@ -3,8 +3,6 @@ which nodes will be restarted together."""
 
 from collections.abc import Mapping
 
-from kafka_rolling_restart.cluster.watch import ClusterWatch
-from kafka_rolling_restart.errors import RegistryUnavailable
 from kafka_rolling_restart.model.broker import (
     MetricsReading,
     counted,
@@ -13,7 +11,12 @@ from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.model.cluster_state import ClusterState, Placement, Quorum
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.items import Brief
-from kafka_rolling_restart.roll.plan import describe_batches, plan_batches
+from kafka_rolling_restart.roll.plan import (
+    NO_CONNECTION,
+    describe_batches,
+    plan_batches,
+    read_placement,
+)
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.trouble.failed_disks import warn_of_failed_disks
 from kafka_rolling_restart.roll.trouble.throttles import describe_leftover_throttles
@@ -30,17 +33,6 @@ from kafka_rolling_restart.rules.raised_min_isr import (
     find_permanent_harm,
     find_raised_min_isr,
 )
-
-NO_CONNECTION = "the tool cannot connect to the brokers"
-
-
-def read_placement(watch: ClusterWatch) -> Placement | str:
-    """Return the replica placement, or the reason why it is unknown."""
-    try:
-        placement = watch.placement()
-    except RegistryUnavailable as error:
-        return str(error)
-    return NO_CONNECTION if placement is None else placement
 
 
 def report_effects(

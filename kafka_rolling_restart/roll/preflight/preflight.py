@@ -30,7 +30,7 @@ from kafka_rolling_restart.roll.batch.tasks import CommandOnHost
 from kafka_rolling_restart.roll.losses.earlier_discards import require_no_spreading_discard
 from kafka_rolling_restart.roll.losses.foreseen_losses import find_repairs, with_foreseen_losses
 from kafka_rolling_restart.roll.preflight.credentials import warn_of_expiring_certificates
-from kafka_rolling_restart.roll.preflight.effects import NO_CONNECTION, report_effects
+from kafka_rolling_restart.roll.preflight.effects import report_effects
 from kafka_rolling_restart.roll.preflight.findings import (
     Finding,
     describe_unchecked,
@@ -46,6 +46,7 @@ from kafka_rolling_restart.roll.trouble.failed_disks import advise_on_failed_dis
 from kafka_rolling_restart.roll.verify import recorded_settings
 from kafka_rolling_restart.roll.verify.certificates import report_earliest_expiry, with_certificates
 from kafka_rolling_restart.roll.verify.changes import report_changes, with_changes
+from kafka_rolling_restart.roll.verify.config_commands import note_running_versions
 from kafka_rolling_restart.roll.verify.protections import (
     warn_about_open_brokers,
     with_lost_protections,
@@ -80,6 +81,7 @@ def preflight(
     roll.has_static_quorum = quorum is not None and quorum.is_static
     readings = _read_metrics(roll)
     checked = _check_hosts(roll, readings, controller)
+    note_running_versions(roll, checked)
     ready = with_certificates(roll, {node.id: checked[node.id] for node in roll.plan})
     ready = with_changes(roll, ready)
     ready = with_lost_protections(roll, ready)
@@ -286,7 +288,7 @@ def check_leader_election(roll: Roll) -> None:
     cannot work."""
     if not roll.elects_leaders:
         return
-    reason = NO_CONNECTION
+    reason = plan.NO_CONNECTION
     try:
         if roll.registry.elect_preferred((), ELECTION_CHECK_TIMEOUT_S) is not None:
             text = "each restarted broker gets its preferred partitions back before the checks"

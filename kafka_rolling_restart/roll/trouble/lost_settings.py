@@ -9,13 +9,17 @@ from kafka_rolling_restart.model.changes import LostLine, RunningSettings
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.discards import RejectedCount
 from kafka_rolling_restart.rules.protections import LostSettings, find_added_protections
-from kafka_rolling_restart.rules.settings import AUTHORIZER
+from kafka_rolling_restart.rules.settings import AUTHORIZER, is_thread_count
 
 BROKEN = "configuration-broken"
 NOT_RECORDED = "This could not be recorded in the cluster, so disable any automatic retry"
 FIND_CAUSE = (
     'Find the rejected setting in the broker\'s log, on the line after "could not be applied", and '
     "correct that cause on every host, such as a key store whose file is gone"
+)
+AWAIT_SNAPSHOT = (
+    "From Kafka 4.1, if that is a thread count which was changed in steps, let the broker run for "
+    "an hour before you restart it: Kafka compares the count with that of its last hourly snapshot"
 )
 CORRECT_SOURCE = (
     "If a task, --while-stopped or a template writes the file, correct that too, or a resumed roll "
@@ -58,10 +62,10 @@ def write_lines(lines: Iterable[str]) -> str:
     return f"{text} of every broker to which that dynamic setting applies"
 
 
-def keep_dynamic(counts: Sequence[RejectedCount]) -> str:
-    """Return the remedy for discarded settings."""
+def keep_dynamic(names: Iterable[str], counts: Sequence[RejectedCount]) -> str:
+    """Return the remedy for the discarded settings with these names."""
     if not counts:
-        return FIND_CAUSE
+        return as_sentences(FIND_CAUSE, AWAIT_SNAPSHOT if any(map(is_thread_count, names)) else "")
     return as_sentences(write_lines(count.line for count in counts), keep_edited_counts(counts))
 
 
@@ -74,6 +78,8 @@ def keep_edited_counts(counts: Sequence[RejectedCount]) -> str:
         for count in counts
         if count.is_edited
     ]
+    if sentences:
+        sentences.append("From Kafka 4.1, wait an hour after the last step before you roll")
     return as_sentences(*sentences)
 
 
@@ -88,7 +94,7 @@ def correct_before_run(roll: Roll) -> str:
 
 
 def describe_fixes(node: Broker, lost: LostSettings, path: str = "") -> list[str]:
-    fixes = [keep_dynamic(lost.counts)] if lost.dynamic else []
+    fixes = [keep_dynamic(lost.names, lost.counts)] if lost.dynamic else []
     if not node.is_broker:
         fixes.append(
             f"Restore the properties file of {node}, including {AUTHORIZER} and the nodes' "

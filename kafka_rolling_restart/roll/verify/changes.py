@@ -12,11 +12,11 @@ from kafka_rolling_restart.model.changes import Change, RunningSettings, Status,
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.output.changes import ChangeGroup, describe, group_changes, listed
 from kafka_rolling_restart.output.items import Brief
-from kafka_rolling_restart.registry.base import tool_options
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA
 from kafka_rolling_restart.roll.losses.lost_lines import describe_refusal
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import read_topic_settings
+from kafka_rolling_restart.roll.verify.config_commands import describe_lower_min_isr, with_command
 from kafka_rolling_restart.roll.verify.discards import (
     CHANGES,
     find_discard_warning,
@@ -26,11 +26,10 @@ from kafka_rolling_restart.rules.certificates import find_certificate_changes
 from kafka_rolling_restart.rules.changes import as_read_at_start, compare, with_outcome
 from kafka_rolling_restart.rules.controller_settings import (
     BrokerSettings,
-    describe_lower_min_isr,
     describe_migration,
+    find_lower_min_isr,
 )
-from kafka_rolling_restart.rules.discards import is_thread_count, without_lost_overrides
-from kafka_rolling_restart.rules.settings import find_override
+from kafka_rolling_restart.rules.discards import without_lost_overrides
 
 KAFKA = "Kafka"  # the name of the change of its version
 VERSION = re.compile(r"[\d.]*\d")
@@ -65,7 +64,7 @@ def with_changes(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readin
             is_compared = True
             compared = without_lost_overrides(running, host.settings)
             edits = compare(compared, host.settings, is_upgrade=bool(upgrade))
-            changes += [_with_command(roll, node, change) for change in edits]
+            changes += [with_command(roll, node, change) for change in edits]
             if refusal := describe_refusal(roll, running, host.settings, read_topics):
                 problem = Problem(refusal, code=LOSES_DATA)
                 # the refusal replaces the warning about the next start, which it would repeat
@@ -89,36 +88,6 @@ def _version_change(host: Readiness) -> list[Change]:
     return []
 
 
-def _with_command(roll: Roll, node: Broker, change: Change) -> Change:
-    if not change.command:
-        return change
-    if _may_cause_discards(roll, node, change):
-        note = (
-            "write the new count into every broker's file before you change that setting, or the "
-            "other brokers may discard their dynamic settings at their next start"
-        )
-        return replace(change.with_note(note), command="")
-    command = change.command.replace("--entity-name {id}", f"--entity-name {node.id}", 1)
-    return replace(change, command=command.replace("{connection}", connection_options(roll), 1))
-
-
-def _may_cause_discards(roll: Roll, node: Broker, change: Change) -> bool:
-    """Return whether a cluster-wide thread count would get a value that some file may lack."""
-    if not roll.registry.is_kraft or not is_thread_count(change.name):
-        return False
-    running, _ = _settings_of(roll, node)
-    dynamic = running and find_override(change.name, running)
-    files = [roll.planned_settings.get(item.id) for item in roll.brokers.values() if item.is_broker]
-    counts = {file.values.get(change.name, "").strip() if file else "" for file in files}
-    return bool(dynamic and dynamic.is_cluster_wide) and counts != {change.new}
-
-
-def connection_options(roll: Roll) -> str:
-    """Return the options with which Kafka's own tools reach the cluster."""
-    broker = next(node for node in roll.brokers.values() if node.is_broker)
-    return tool_options([(broker.host, broker.port)], roll.settings.command_config)
-
-
 def report_changes(roll: Roll) -> None:
     """Show the changes in the plan, and for which nodes the settings were not compared."""
     for group in group_changes(roll.progress.records):
@@ -128,12 +97,9 @@ def report_changes(roll: Roll) -> None:
     brokers = [_settings_of(roll, node) for node in roll.plan if node.is_broker]
     if migration := describe_migration(brokers):
         roll.report.warn(migration, code=CHANGES, is_urgent=True)
-    changed = {change.name for record in roll.progress.records for change in record.changes}
-    lower_min_isr = ""
-    if brokers:
-        lower_min_isr = describe_lower_min_isr(brokers, connection_options(roll), KAFKA in changed)
-    if lower_min_isr:  # not urgent: it lasts, so a cron job would send an email for every run
-        roll.report.warn(lower_min_isr, code=CHANGES)
+    if min_isrs := find_lower_min_isr(brokers):
+        # not urgent: it lasts, so a cron job would send an email for every run
+        roll.report.warn(describe_lower_min_isr(roll, *min_isrs), code=CHANGES)
     else:
         _report_if_unedited(roll)
     _report_not_compared(roll)
@@ -213,7 +179,7 @@ def report_applied_changes(
         if name not in before.discarded
     }
     before = replace(before, overridden_by=overrides)
-    actual = [_with_command(roll, node, change) for change in compare(before, read)]
+    actual = [with_command(roll, node, change) for change in compare(before, read)]
     record = roll.record(node)
     expected = list(record.changes)
     if not record.were_settings_compared:  # the plan could not show them, so only a risk is news

@@ -12,9 +12,9 @@ from kafka_rolling_restart.roll.running_settings import settings_of_all_brokers
 from kafka_rolling_restart.roll.trouble.lost_settings import keep_dynamic, why_discarded
 from kafka_rolling_restart.rules.changes import as_read_at_start
 from kafka_rolling_restart.rules.discards import (
-    Discard,
     find_actual_discard,
     find_certain_discard,
+    find_discarded_lines,
     find_fallbacks,
     find_possible_discard,
 )
@@ -28,10 +28,8 @@ def find_discard_warning(running: RunningSettings, upcoming: NextSettings | None
     possible = find_possible_discard(running, next_start)
     if running.discarded:
         actual = find_actual_discard(running)
-        text = _describe_actual(running, actual)
-        is_repaired = actual.counts and not possible.counts
-        remedy = "Its restart should apply them again" if is_repaired else _restart_again(actual)
-        return Problem(f"{text}. {remedy}", code=CHANGES, is_urgent=True)
+        text = _describe_actual(running, is_repaired=bool(actual.counts and not possible.counts))
+        return Problem(text, code=CHANGES, is_urgent=True)
     if not possible.counts:
         return None
     fallbacks = find_fallbacks(running, next_start, possible)
@@ -39,7 +37,7 @@ def find_discard_warning(running: RunningSettings, upcoming: NextSettings | None
     text = (
         f"its start {verb} DISCARD its dynamic settings{why_discarded(possible.counts)}. These "
         f"then fall back to the file or the default: {_list(fallbacks)}. "
-        + keep_dynamic(possible.counts)
+        + keep_dynamic(possible.settings, possible.counts)
     )
     return Problem(text, code=CHANGES, is_urgent=True)
 
@@ -49,8 +47,7 @@ def warn_about_other_brokers(roll: Roll) -> None:
     planned = {node.id for node in roll.plan}
     for node_id, running in settings_of_all_brokers(roll).items():
         if node_id not in planned and isinstance(running, RunningSettings) and running.discarded:
-            discard = find_actual_discard(running)
-            text = f"{_describe_actual(running, discard)}. {_restart_again(discard)}"
+            text = _describe_actual(running, is_repaired=False)
             roll.report.warn(text, str(roll.brokers[node_id]), code=CHANGES, is_urgent=True)
 
 
@@ -65,16 +62,21 @@ def warn_before_stop(roll: Roll, node: Broker) -> None:
         roll.report.warn(warning.text, roll.label(node), code=CHANGES, is_urgent=True)
 
 
-def _describe_actual(running: RunningSettings, discard: Discard) -> str:
-    fallbacks = find_fallbacks(running, as_read_at_start(running, None), discard)
+def _describe_actual(running: RunningSettings, is_repaired: bool) -> str:
+    """Describe what a broker has discarded. It ``is_repaired`` if its file has the remedy."""
+    discard = find_actual_discard(running)
+    read = as_read_at_start(running, None)
+    deletes_records = any(find_discarded_lines(running, read, discard))
+    names = () if deletes_records else discard.settings  # such a broker must not wait for an hour
+    remedy = f"{keep_dynamic(names, discard.counts)}. Then restart it"
+    if is_repaired:
+        remedy = "Its restart should apply them again"
+    if deletes_records:  # see `earlier_discards.py`
+        remedy += ". If there are steps below that save its records, follow those instead"
     return (
         f"it has DISCARDED its dynamic settings{why_discarded(discard.counts)}. It does not apply "
-        f"{_list(fallbacks)}"
+        f"{_list(find_fallbacks(running, read, discard))}. {remedy}"
     )
-
-
-def _restart_again(discard: Discard) -> str:
-    return f"{keep_dynamic(discard.counts)}. Then restart it"
 
 
 def _list(fallbacks: Iterable[LostLine]) -> str:

@@ -39,6 +39,7 @@ NOW_MS = 1_000_000  # the current time on the quorum leader
 TOPIC_RESOURCE = 2
 BROKER_RESOURCE = 4
 DYNAMIC_TOPIC_CONFIG = 1
+DYNAMIC_DEFAULT_BROKER_CONFIG = 3
 STATIC_BROKER_CONFIG = 4
 CONSUMER_REPLICA_ID = -1
 DEBUGGING_REPLICA_ID = -2
@@ -157,6 +158,7 @@ class FakeState(StrictAttributes):
     topic_settings: dict[str, dict[str, tuple[str, int]]] = field(default_factory=dict)
     # Topics that inherit min.insync.replicas from the brokers.
     inherits_min_isr: set[str] = field(default_factory=set)
+    has_cluster_min_isr: set[str] = field(default_factory=set)
     # Ongoing reassignments by topic and partition: the adding and the removing replicas.
     reassignments: dict[str, dict[int, tuple[list[int], list[int]]]] = field(default_factory=dict)
     acls: dict[str, int] = field(default_factory=dict)  # the pattern type of each ACL, by topic
@@ -709,6 +711,8 @@ class Session(StrictAttributes):
             min_isr = self._state.min_isr.get(name, UNKNOWN_TOPIC)
             is_inherited = name in self._state.inherits_min_isr
             source = STATIC_BROKER_CONFIG if is_inherited else DYNAMIC_TOPIC_CONFIG
+            if name in self._state.has_cluster_min_isr:
+                source = DYNAMIC_DEFAULT_BROKER_CONFIG
             config = {"name": "min.insync.replicas", "value": str(min_isr)}
             # Versions before 1.0 use ``is_default``.
             config |= {"config_source": source, "is_default": is_inherited}

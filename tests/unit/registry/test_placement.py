@@ -286,3 +286,8 @@ def test_a_throttle_is_left_over_if_its_topic_is_not_being_reassigned(
 
     throttles = brokers.leftover_throttles(["clicks", "views", "deleted"])
     assert {topic: throttle.settings for topic, throttle in throttles.items()} == expected
+
+
+def test_placement_lists_the_topics_with_the_cluster_wide_min_isr(kafka: FakeCluster) -> None:
+    kafka.set_state(min_isr={"clicks": 1, "views": 1}, has_cluster_min_isr={"views"})
+    assert read_placement(kafka).inheriting_cluster_min_isr == {"views"}

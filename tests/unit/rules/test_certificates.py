@@ -295,6 +295,15 @@ def test_store_overridden_by_a_dynamic_setting_is_unchecked(
     assert bool(verdict.unchecked) is not is_checked
 
 
+def test_note_about_an_overridden_store_names_the_one_in_use(ca: CertificateAuthority) -> None:
+    tls = node_with_certificate(issue_chain(ca))
+    in_effect = without_overridden(tls, {"listener.name.a.ssl.keystore.location": "/other"})
+
+    (note,) = judge_node(in_effect).unchecked
+
+    assert "/other is in use" in note
+
+
 def test_earliest_expiry_is_found_across_nodes(ca: CertificateAuthority) -> None:
     nodes = {
         1: node_with_certificate(issue_chain(ca, days=100)),

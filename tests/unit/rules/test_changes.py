@@ -1,9 +1,6 @@
 """Which settings the next start changes, and which lines of server.properties would cause data loss
 if they went missing."""
 
-import subprocess
-from dataclasses import replace
-
 import pytest
 
 from kafka_rolling_restart.model.changes import (
@@ -244,19 +241,6 @@ def test_edit_overridden_by_a_dynamic_setting_suggests_a_kafka_configs_command()
         assert compare(old, next_settings(unedited)) == []
 
 
-@pytest.mark.parametrize(
-    "value", ["a'; echo injected; '", "$(echo injected)", "RULE:^CN=(.*)$/$1/"]
-)
-def test_value_in_the_suggested_command_is_shell_quoted(value):
-    old = running_settings({}, broker_rack=DynamicSetting("broker.rack", "b", is_cluster_wide=True))
-    (change,) = compare(old, next_settings({"broker.rack": value}))
-    quoted_argument = change.command.partition("--add-config")[2]
-    line = "printf %s" + quoted_argument
-    process = subprocess.run(["sh", "-c", line], capture_output=True, text=True, check=True)
-
-    assert process.stdout == f"broker.rack={value}"
-
-
 def test_new_line_with_the_default_has_no_effect_under_a_dynamic_setting():
     """A new line sets num.io.threads to 8, which is Kafka's default. A dynamic setting of 5
     overrides the file, so the tool reports that the line has no effect."""
@@ -290,12 +274,11 @@ THIRTY_DAYS = "2592000000"
 UNCLEAN = "unclean.leader.election.enable"
 
 
-def overridden(dynamic, old, new, version="3.9.1", installed=""):
+def overridden(dynamic, old, new):
     """Return the changes of a file under one cluster-wide setting, such as "log.roll.ms=5"."""
     name, _, value = dynamic.partition("=")
     setting = DynamicSetting(name, value, is_cluster_wide=True)
-    upcoming = replace(next_settings(new), version=installed or version)
-    return compare(running_settings(old, **{name: setting}), upcoming, is_upgrade=bool(installed))
+    return compare(running_settings(old, **{name: setting}), next_settings(new))
 
 
 @pytest.mark.parametrize(
@@ -305,7 +288,9 @@ def overridden(dynamic, old, new, version="3.9.1", installed=""):
         (RETENTION_HOURS, "-1", f"{RETENTION_MS}=-1"),
         ("log.retention.minutes", "86400", f"{RETENTION_MS}=5184000000"),
         (RETENTION_MS, "5184000000", f"{RETENTION_MS}=5184000000"),
-        ("log.roll.hours", "2", "log.roll.ms=7200000"),
+        ("log.retention.bytes", "-1", "log.retention.bytes=-1"),
+        ("log.retention.bytes", "9000000000", "log.retention.bytes=9000000000"),
+        ("message.max.bytes", "2592000001", "message.max.bytes=2592000001"),
     ],
 )
 def test_command_sets_the_dynamic_synonym_in_its_own_unit(name, value, expected):
@@ -326,9 +311,7 @@ def test_line_that_writes_down_the_dynamic_value_in_another_unit_is_no_news():
         (f"{RETENTION_MS}=-1", {RETENTION_HOURS: "24"}, {RETENTION_HOURS: "720"}, DELETES),
         (f"{CLEANUP_POLICY}=compact", {}, {CLEANUP_POLICY: "compact,delete"}, DELETES),
         (f"{MIN_ISR}=2", {MIN_ISR: "2"}, {MIN_ISR: "1"}, "FEWER COPIES"),
-        (f"{MIN_ISR}=2", {MIN_ISR: "2"}, {MIN_ISR: "3"}, "enough replicas"),
-        ("message.max.bytes=5000000", {}, {"message.max.bytes": "1048588"}, "REJECTED"),
-        (f"{UNCLEAN}=false", {}, {UNCLEAN: "true"}, "LOST"),
+        ("log.retention.bytes=9000", {}, {"log.retention.bytes": "1000"}, DELETES),
         (
             f"{RETENTION_MS}=5",
             {RETENTION_MS: "9"},
@@ -345,29 +328,60 @@ def test_overridden_edit_that_would_do_harm_has_no_command(dynamic, old, new, wo
 
 
 @pytest.mark.parametrize(
-    ("version", "lines", "has_command"),
+    ("name", "dynamic", "new"),
     [
-        ("3.7.1", {RETENTION_HOURS: "720"}, False),
-        ("3.8.0", {RETENTION_HOURS: "-1"}, False),
-        ("3.6.1", {RETENTION_HOURS: "24"}, False),
-        ("7.4.0-ccs", {RETENTION_HOURS: "720"}, False),
-        ("3.7.2", {RETENTION_HOURS: "720"}, True),
-        ("3.7.1", {RETENTION_HOURS: "168"}, True),
-        ("3.7.1", {RETENTION_MS: THIRTY_DAYS}, True),
+        ("ssl.truststore.location", "/old.pem", "/new.pem"),
+        ("max.connections", "5000", "10"),
+        ("log.cleaner.delete.retention.ms", "86400000", "1000"),
+        ("advertised.listeners", "PLAINTEXT://a:9092", "PLAINTEXT://b:9092"),
+        (MIN_ISR, "2", "3"),
+        ("message.max.bytes", "5000000", "1048588"),
+        ("message.max.bytes", "5000000", "-1"),
+        (UNCLEAN, "false", "true"),
+        (IO_THREADS, "8", "17"),
+        (IO_THREADS, "8", "3"),
+        (RETENTION_MS, "1000", "2000; echo injected"),
+        ("broker.rack", "b", "$(echo injected)"),
     ],
 )
-def test_no_command_lets_an_old_kafka_reset_its_retention(version, lines, has_command):
-    (change,) = overridden("log.roll.ms=5", lines, lines | {"log.roll.ms": "9"}, version)
+def test_edit_that_is_not_known_to_be_safe_only_names_the_dynamic_setting(name, dynamic, new):
+    (change,) = overridden(f"{name}={dynamic}", {}, {name: new})
 
-    assert bool(change.command) is has_command
-    assert ("KAFKA-17584" in change.note) is not has_command
+    assert (change.status, change.command) == (Status.NO_EFFECT, "")
+    assert f"dynamic setting keeps it at {dynamic}" in change.note
 
 
-def test_newer_kafka_that_is_only_installed_does_not_make_that_command_safe():
-    lines = {RETENTION_HOURS: "720"}
-    (change,) = overridden("log.roll.ms=5", lines, lines | {"log.roll.ms": "9"}, installed="3.9.1")
+KEY_STORE = "ssl.keystore.location"
+OF_A = f"listener.name.a.{KEY_STORE}"
+OF_B = f"listener.name.b.{KEY_STORE}"
 
-    assert change.command == ""
+
+@pytest.mark.parametrize(
+    ("protocols", "dynamic", "lines", "status"),
+    [
+        ("A:SSL,B:SASL_SSL", {OF_A: "/a", OF_B: "/b"}, {}, Status.NO_EFFECT),
+        ("A:SSL,B:PLAINTEXT", {OF_A: "/a"}, {}, Status.NO_EFFECT),
+        ("A:SSL,B:SSL", {OF_A: "/a"}, {OF_B: "/b"}, Status.NO_EFFECT),
+        ("A:SSL,B:SSL", {OF_A: "/a"}, {}, Status.PLANNED),
+        ("A:SSL,B:SSL", {OF_A: "/a", OF_B: "/new"}, {}, Status.PLANNED),
+        ("A:SSL,B:PLAINTEXT,C:SSL", {OF_A: "/a"}, {}, Status.PLANNED),  # towards the controllers
+    ],
+)
+def test_general_store_has_no_effect_if_every_tls_listener_overrides_it(
+    protocols, dynamic, lines, status
+):
+    lines = lines | {
+        "listeners": "A://:9093,B://:9094",
+        "controller.listener.names": "C",
+        "listener.security.protocol.map": protocols,
+    }
+    settings = {name: DynamicSetting(name, path, False) for name, path in dynamic.items()}
+    running = running_settings(lines | {KEY_STORE: "/old"}, **settings)
+
+    (change,) = compare(running, next_settings(lines | {KEY_STORE: "/new"}))
+
+    assert change.status is status
+    assert "listener A at /a" in change.note
 
 
 @pytest.mark.parametrize(
@@ -872,3 +886,10 @@ def test_first_ensemble_of_a_node_is_not_a_move():
     (change,) = compare(running, next_settings({"zookeeper.connect": "zk1:2181"}))
 
     assert not change.is_risky
+
+
+def test_topic_whose_settings_are_unknown_is_at_risk_of_a_lost_retention():
+    lost = LostLine(f"{RETENTION_HOURS}=720", topic_setting="retention.ms")
+    topics = {"denied": None, "own": {"retention.ms": "1000"}}
+
+    assert topics_at_risk(lost, topics, running_settings({}), next_settings({})) == ["denied"]

@@ -9,8 +9,8 @@ from kafka_rolling_restart.rules.controller_settings import (
     ALLOW_EVERYONE,
     FOR_BOTH_ROLES,
     ONLY_FOR_CONTROLLERS,
-    describe_lower_min_isr,
     describe_migration,
+    find_lower_min_isr,
 )
 from tests.support.readers.manual import page
 
@@ -121,21 +121,9 @@ def test_only_a_lower_cluster_wide_min_isr_warns(dynamic_value, is_cluster_wide,
     running = RunningSettings({MIN_ISR: "2"}, overridden_by={MIN_ISR: dynamic})
     upcoming = NextSettings({MIN_ISR: in_file}) if in_file else None
 
-    text = describe_lower_min_isr([(running, upcoming), (None, upcoming)], "OPTIONS")
+    values = find_lower_min_isr([(running, upcoming), (None, upcoming)])
 
-    assert text.rpartition(f"--add-config {MIN_ISR}=")[2].rstrip("`") == advised
-
-
-@pytest.mark.parametrize(("installed", "is_upgrade"), [("3.3.2", False), ("3.9.1", True)])
-def test_min_isr_has_no_command_that_lets_an_old_kafka_reset_its_retention(installed, is_upgrade):
-    dynamic = {MIN_ISR: DynamicSetting(MIN_ISR, "1", is_cluster_wide=True)}
-    lines = {MIN_ISR: "2", "log.retention.hours": "720"}
-    broker = (RunningSettings(lines, overridden_by=dynamic), NextSettings(lines, version=installed))
-
-    text = describe_lower_min_isr([broker], "OPTIONS", is_upgrade)
-
-    assert "KAFKA-17584" in text
-    assert "--add-config" not in text
+    assert values == ((int(advised), int(dynamic_value)) if advised else None)
 
 
 def test_manual_lists_every_setting():

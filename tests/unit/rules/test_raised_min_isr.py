@@ -11,6 +11,7 @@ from kafka_rolling_restart.rules.raised_min_isr import (
     find_harm_during_restarts,
     find_permanent_harm,
     find_raised_min_isr,
+    find_topics_harmed_by_cluster_value,
 )
 
 
@@ -117,3 +118,12 @@ def test_permanent_harm_to_the_offsets_topic_stops_every_group(name):
 
     assert ("CONSUMER GROUPS STALL ON EVERY TOPIC" in harm.text) == (name == "__consumer_offsets")
     assert harm.text.endswith("min.insync.replicas=1`")
+
+
+@pytest.mark.parametrize(
+    ("versions", "topics"), [({"3.9.1"}, []), ({"3.9.1", ""}, ["a"]), (set(), ["a"])]
+)
+def test_unknown_version_may_not_cap_a_cluster_wide_value(versions, topics):
+    placement = Placement((topic("a", (1, 2)),), inheriting_cluster_min_isr=frozenset({"a"}))
+
+    assert find_topics_harmed_by_cluster_value(2, 3, versions, placement, [1, 2]) == topics

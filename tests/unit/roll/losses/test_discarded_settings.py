@@ -7,6 +7,7 @@ import pytest
 
 from kafka_rolling_restart.errors import ExitStatus, Refused
 from kafka_rolling_restart.incident import Kind
+from kafka_rolling_restart.model.changes import RunningSettings
 from tests.support.worlds.file_world import LOSES_DATA, UPGRADE, was_restarted
 from tests.support.worlds.settings_world import AUTHORIZER, FETCHERS, SettingsWorld
 
@@ -69,6 +70,7 @@ def test_refusal_says_how_to_get_an_edited_count_and_never_to_change_the_retenti
 
     assert f"every broker's file first, and then raise the dynamic {FETCHERS} to it" in refusal
     assert "set the dynamic" not in refusal
+    assert "wait an hour after the last step" in refusal
     world.dynamic[FETCHERS] = "16"
     assert world.run_cli().exit_code == 0
 
@@ -84,7 +86,7 @@ def test_command_for_a_thread_count_needs_that_count_in_every_file(ids, has_comm
 
     assert world.run_cli().exit_code == 0
     assert (f"--add-config {FETCHERS}=4" in world.output) is has_command
-    assert ("into every broker's file before" in world.output) is not has_command
+    assert ("every broker's file has the new count" in world.output) is not has_command
 
 
 @pytest.mark.parametrize("dynamic", [RETENTION, {}])
@@ -227,6 +229,21 @@ def test_first_step_for_an_unknown_cause_is_to_find_it():
     assert world.run_cli().exit_code == ExitStatus.ENDED_EARLY
     assert "could not be applied" in world.outcome.steps[0].text
     assert "Write" not in world.outcome.text
+    assert "snapshot" not in world.outcome.text
+
+
+def test_step_for_a_count_without_a_known_cause_is_to_wait_for_a_snapshot():
+    world = cluster(RAISED, lines=RAISED, version="4.1.1")
+    in_snapshot = RunningSettings(
+        world.files[1], discarded=world.registry.running_settings(1).overridden_by
+    )
+    read = world.registry.running_settings
+    world.registry.running_settings = lambda node_id: (
+        in_snapshot if was_restarted(world.servers[node_id - 1]) else read(node_id)
+    )
+
+    assert world.run_cli().exit_code == ExitStatus.ENDED_EARLY
+    assert "run for an hour before you restart it" in world.outcome.steps[0].text
 
 
 @pytest.mark.parametrize(
@@ -355,6 +372,7 @@ def test_prompt_shows_the_steps_that_save_those_records():
 
     assert world.run_cli().exit_code == 0
     assert world.output.count("Move the directories") == 1
+    assert "follow those instead" in world.output
 
 
 def test_discarded_retention_that_puts_no_topic_at_risk_is_not_refused():
@@ -374,6 +392,17 @@ def test_response_that_is_built_during_a_change_does_not_refuse_the_plan():
     )
 
     assert world.run_cli().exit_code == 0
+
+
+def test_broker_that_deletes_records_is_not_told_to_wait_for_a_snapshot():
+    world = cluster(RETENTION | {FETCHERS: "2"})
+    world.ids_without_key_store = {1}
+    world.restart_by_hand(1)
+
+    warning = world.refusal()
+
+    assert "has DISCARDED" in warning
+    assert "for an hour" not in warning
 
 
 def test_discard_on_every_broker_gets_an_urgent_warning():

@@ -14,7 +14,8 @@ from kafka_rolling_restart.model.cluster_state import (
     Replicas,
     Topic,
 )
-from kafka_rolling_restart.roll.preflight.effects import read_placement, report_topic_impact
+from kafka_rolling_restart.roll.plan import read_placement
+from kafka_rolling_restart.roll.preflight.effects import report_topic_impact
 from kafka_rolling_restart.settings.run import AvailabilityRule
 from tests.support.worlds.single_restart import SingleRestartWorld
 
