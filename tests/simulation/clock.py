@@ -239,7 +239,9 @@ class WorldClock(StrictAttributes, Threads):
             if thread.worker is None:
                 thread.worker = IDLE.workers.pop() if IDLE.workers else Worker()
                 thread.worker.thread = thread
-                thread.worker.parent = getcurrent()
+            # Usually the main thread. But the garbage collector releases the lock of an abandoned
+            # world, and so runs that world's clock, inside any thread of a later one.
+            thread.worker.parent = getcurrent()
             thread.worker.switch()
 
     def _pause(self, thread: SimulatedThread[Any]) -> None:

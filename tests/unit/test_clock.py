@@ -13,6 +13,7 @@ import pytest
 from kafka_rolling_restart.clock import Clock
 from kafka_rolling_restart.errors import Interrupted
 from kafka_rolling_restart.parallel import call_in_thread
+from tests.simulation.clock import WorldClock
 
 
 def sleep_then_upper_case(clock: Clock, name: str, seconds: float) -> str:
@@ -147,3 +148,16 @@ class BrokenWorkerMap(dict[str, Callable[[], float]]):
 
     def items(self) -> Any:
         raise ZeroDivisionError
+
+
+def test_simulated_thread_survives_running_the_clock_of_an_abandoned_world() -> None:
+    """The garbage collector does that when it releases the lock of a run that was refused."""
+    abandoned = WorldClock()
+    abandoned.start_thread(lambda: [abandoned.sleep(1) for _ in range(3)])
+    abandoned.sleep(0.5)
+    clock = WorldClock()
+
+    thread = clock.start_thread(lambda: abandoned.sleep(1))
+    clock.sleep(1)
+
+    assert thread.done()
