@@ -349,8 +349,8 @@ def _loss_entries(
 
 def _settings_fields(lost: LostSettings) -> dict[str, object]:
     """Keep a sample of the dynamic settings, and only values that are numbers. Those of listeners
-    come first, because the broker no longer lists them. One other can show a repair after they have
-    been deleted."""
+    come first, because the broker no longer lists them. One other shows that they were discarded,
+    and not deleted."""
     dynamic = sorted(lost.dynamic, key=likely_cause_first)
     others = [item for item in dynamic if not LISTENER_PREFIX.match(item.name)]
     sample = dict.fromkeys([*dynamic[: MAX_DYNAMIC_SETTINGS - 1], *others, *dynamic])

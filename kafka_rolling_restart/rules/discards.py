@@ -63,15 +63,6 @@ def likely_cause_first(lost: LostLine) -> tuple[bool, bool]:
     return not may_be_rejected, not is_of_listener
 
 
-def is_seen_applied(setting: DynamicSetting, running: RunningSettings) -> bool:
-    """Return whether a setting in ``overridden_by`` would not be there after a discard."""
-    if LISTENER_PREFIX.match(setting.name):
-        return setting.name not in running.static
-    fallback, _ = in_effect(running, NextSettings())
-    value = (setting.value or "").strip()
-    return bool(NUMBER.fullmatch(value)) and value != fallback(setting.name)
-
-
 def find_possible_discard(running: RunningSettings, upcoming: NextSettings) -> Discard:
     """Return what the next start may discard. One rejected count puts every setting at risk."""
     counts = _find_rejected_counts(running, upcoming)
@@ -107,7 +98,7 @@ def _find_vanished(now: RunningSettings, before: RunningSettings) -> dict[str, D
     applied_scopes = {
         setting.is_cluster_wide
         for name, setting in now.overridden_by.items()
-        if LISTENER_PREFIX.match(name) and is_seen_applied(setting, now)
+        if LISTENER_PREFIX.match(name) and name not in now.static
     }
     return {
         name: setting

@@ -21,7 +21,6 @@ from kafka_rolling_restart.rules.discards import (
     find_actual_discard,
     find_fallbacks,
     is_listener_tls,
-    is_seen_applied,
 )
 from kafka_rolling_restart.rules.hazards import describe_harm
 from kafka_rolling_restart.rules.listeners import find_inherited_lines, with_dynamic_listeners
@@ -146,12 +145,3 @@ def as_if_intact(running: RunningSettings, recorded: LostSettings) -> RunningSet
 
 def find_still_lost(recorded: LostSettings, running: RunningSettings) -> LostSettings:
     return find_lost_at_start(as_if_intact(running, recorded), running)
-
-
-def applies_any_again(recorded: LostSettings, running: RunningSettings) -> bool:
-    """Return whether a broker applies a dynamic setting that it had discarded, and lists none that
-    it does not apply. That is no proof of a repair, because the settings of one scope survive some
-    starts that discard those of the other."""
-    names = {lost.name for lost in recorded.dynamic}.intersection(running.overridden_by)
-    is_applied = any(is_seen_applied(running.overridden_by[name], running) for name in names)
-    return is_applied and not running.discarded

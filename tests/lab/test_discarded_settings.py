@@ -207,31 +207,24 @@ def test_roll_finishes_if_a_setting_of_a_listener_is_deleted_during_a_restart(bo
     assert (result.exit_code, result.code, result.stderr) == (0, "done", ""), result.output
 
 
-def test_record_of_a_key_store_that_was_deleted_after_the_repair_ends(boot):
-    """With no other dynamic setting, only the printed command can end the record."""
+def test_printed_command_ends_the_record_of_a_key_store_that_was_deleted_after_the_repair(boot):
     lab = boot(KraftLab, version="4.1", controllers=1)
     host = lab.hosts[0]
     original = lab.authority.issue("broker-1", host.address)
-    store = host.directory / "dynamic.pem"
+    store = shutil.copy(original, host.directory / "dynamic.pem")
+    set_dynamic(lab, {KEY_STORE: store, "message.max.bytes": "5000000"}, broker_id=1)
+    store.unlink()
+    report = report_of(run(lab, AS_JSON, ExitCode.ENDED_EARLY))
+    repair = {"could not be applied": lambda: shutil.copy(original, store)}
+    follow_restart_steps(lab, report, repair)
+    delete_dynamic(lab, [KEY_STORE], broker_id=1)
 
-    def discard_repair_and_delete(other_settings):
-        shutil.copy(original, store)
-        set_dynamic(lab, {KEY_STORE: store} | other_settings, broker_id=1)
-        store.unlink()
-        report = report_of(run(lab, AS_JSON, ExitCode.ENDED_EARLY))
-        repair = {"could not be applied": lambda: shutil.copy(original, store)}
-        follow_restart_steps(lab, report, repair)
-        delete_dynamic(lab, [KEY_STORE], broker_id=1)
-
-    discard_repair_and_delete({})
     refused = report_of(run(lab, f"{AS_JSON} --started-before 9d", ExitCode.REFUSED))
+
     command = re.search("confirming the plan of `([^`]+)`", refused.message)[1]
     confirmed = confirm_printed_command(command, lab.env)
     assert confirmed.exit_code == 0, confirmed.output
     assert report_of(run(lab, f"{AS_JSON} --started-before 9d")).incidents == []
-
-    discard_repair_and_delete({"message.max.bytes": "5000000"})
-    assert "has been resolved" in run(lab, "").output
 
 
 def test_broker_that_has_discarded_its_retention_by_hand_is_refused_and_no_record_is_lost(

@@ -5,9 +5,10 @@ An unattended run restarts such a node first and alone, because that is the fix,
 node until the record has ended. A run with a prompt shows the record, and may go ahead. Every run
 lists the incident for as long as the record lasts.
 
-A record ends when its node runs with any value for the line, applies any of the settings again, or
-has been removed, and when a confirmed plan restarts the node. --no-configuration-check applies to
-one run.
+A record ends when its node runs with any value for the line, applies its dynamic settings again,
+or has been removed, and when a confirmed plan restarts the node. One setting that applies is no
+evidence for another, because the cluster-wide ones survive some faulty starts.
+--no-configuration-check applies to one run.
 """
 
 from collections.abc import Sequence
@@ -31,7 +32,6 @@ from kafka_rolling_restart.roll.verify.protections import note_lost_settings
 from kafka_rolling_restart.rules.protections import (
     CONTROLLER_AUTHORIZER,
     LostSettings,
-    applies_any_again,
     find_still_lost,
 )
 from kafka_rolling_restart.rules.settings import AUTHORIZER
@@ -167,8 +167,7 @@ def _require_pending(roll: Roll) -> None:
 
 
 def clear_if_repaired(roll: Roll, node: Broker, running: RunningSettings) -> None:
-    """Judge the record of a broker that has just started, if it has one. A job that is only
-    repeated repairs nothing, so another setting that applies again does not end the record."""
+    """Judge the record of a broker that has just started, if it has one."""
     if record := roll.marker.lost_settings.get(node.id):
         _update(roll, record, find_still_lost(record.lost, running))
 
@@ -198,26 +197,11 @@ def _find_still_lost(roll: Roll, record: RecordedSettings) -> LostSettings:
         return LostSettings() if is_removed(roll.registry, node) else record.lost
     running = request_settings(roll.registry, roll.clock, node)
     if isinstance(running, RunningSettings):
-        return _find_in_running(roll, record, running)
+        return find_still_lost(record.lost, running)
     restored = {AUTHORIZER} if running.has_authorizer else set()
     if running.is_permanent:
         restored |= _lines_read_by(roll, node.id) & {lost.name for lost in record.lost.static}
     return record.lost.without(restored)
-
-
-def _find_in_running(
-    roll: Roll, record: RecordedSettings, running: RunningSettings
-) -> LostSettings:
-    lost = find_still_lost(record.lost, running)
-    if not lost.dynamic or not applies_any_again(record.lost, running):
-        return lost
-    text = (
-        f"{record.node} applies dynamic settings again, but no longer lists "
-        f"{name_lines(lost.dynamic)}, which is treated as deleted. If you have not deleted it, "
-        'stop this run, and look for "could not be applied" in that broker\'s log'
-    )
-    roll.warn_once(text, code=BROKEN, is_urgent=True)
-    return LostSettings(lost.static)
 
 
 def _lines_read_by(roll: Roll, node_id: int) -> set[str]:

@@ -94,31 +94,32 @@ def repair_and_delete(world, settings):
     delete(world, settings)
 
 
-@pytest.mark.parametrize(
-    ("deleted", "kept"),
-    [
-        (KEY_STORE, MAX_BYTES),
-        (KEY_STORE | KEY_STORE_TYPE | PASSWORDS, MAX_BYTES),  # more than the record keeps
-        (KEY_STORE, TRUST_STORE),
-    ],
-)
-def test_record_ends_once_any_of_its_settings_applies_again(cluster, deleted, kept):
-    world = discarded(cluster, deleted | kept)
+def test_record_ends_once_another_listener_setting_of_its_scope_applies_again(cluster):
+    world = discarded(cluster, KEY_STORE | TRUST_STORE)
 
-    repair_and_delete(world, deleted)
+    repair_and_delete(world, KEY_STORE)
 
     assert world.run_job("--broker-ids=2,3").code == "done"
     assert not world.lock.marker
 
 
-def test_record_that_only_another_scope_ends_leaves_an_urgent_warning(cluster):
+def test_record_ends_after_a_repair_by_hand(cluster):
     world = discarded(cluster, KEY_STORE | MAX_BYTES)
-    world.keeps_cluster_wide = world.is_quiet = True
-    world.restart_by_hand(1)
 
-    world.run_job("--started-before=9d")
+    repair_and_delete(world, {})
 
-    assert world.output.count("ssl.keystore.location`, which is treated as deleted") == 1
+    assert world.run_job("--broker-ids=2,3").code == "done"
+
+
+def test_restarts_by_hand_without_a_fix_do_not_spread_the_discard(cluster):
+    world = discarded(cluster, KEY_STORE | MAX_BYTES)
+    world.keeps_cluster_wide = True
+
+    for _ in range(3):
+        world.restart_by_hand(1)
+        assert [incident.broker_ids for incident in world.run_job().incidents] == [(1,)]
+
+    assert set(world.stopped_ids) == {1}
 
 
 def test_own_key_store_does_not_end_the_record_of_a_cluster_wide_count(cluster):
@@ -156,10 +157,21 @@ def test_cluster_wide_setting_that_survives_a_retry_shows_no_repair(cluster):
     assert world.stopped_ids == [1, 1]
 
 
-@pytest.mark.parametrize("options", [[], ["--started-before=9d"], ["--broker-ids=2", "--dry-run"]])
-def test_printed_command_ends_the_record_of_a_setting_that_may_have_been_deleted(cluster, options):
-    world = discarded(cluster, KEY_STORE)
-    repair_and_delete(world, KEY_STORE)
+@pytest.mark.parametrize(
+    ("options", "deleted", "kept"),
+    [
+        ([], KEY_STORE, {}),
+        (["--started-before=9d"], KEY_STORE, {}),
+        (["--broker-ids=2", "--dry-run"], KEY_STORE, {}),
+        (["--broker-ids=2,3"], KEY_STORE, MAX_BYTES),
+        ([], KEY_STORE | KEY_STORE_TYPE | PASSWORDS, MAX_BYTES),  # more than the record keeps
+    ],
+)
+def test_printed_command_ends_the_record_of_a_setting_that_may_have_been_deleted(
+    cluster, options, deleted, kept
+):
+    world = discarded(cluster, deleted | kept)
+    repair_and_delete(world, deleted)
 
     line = world.run_job(*options).line
 
