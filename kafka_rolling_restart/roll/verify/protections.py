@@ -173,6 +173,15 @@ def _known_settings(roll: Roll) -> list[RunningSettings]:
     return list(filter(None, map(as_far_as_known, settings_of_all_brokers(roll).values())))
 
 
+def _authorizers_in_files(roll: Roll) -> set[str]:
+    """Return the values of that line in the planned brokers' files. "" switches ACLs off."""
+    return {
+        file.values[AUTHORIZER].strip()
+        for node_id, file in roll.planned_settings.items()
+        if roll.brokers[node_id].is_broker and AUTHORIZER in file.values
+    }
+
+
 def _must_keep_authorizer(roll: Roll, controller: Broker) -> bool:
     """Return whether a controller is known to have had the line, or another in the plan has it."""
     return controller.id in roll.marker.lost_settings or any(
@@ -220,7 +229,8 @@ def check_started_broker(roll: Roll, node: Broker, now: RunningSettings, is_stop
     before = as_far_as_known(roll.running_settings.get(node.id))
     if before is None:
         return
-    if roll.tasks.post_stop:  # they may have dropped the line in an earlier run too
+    # The tasks may have dropped the line in an earlier run too.
+    if roll.tasks.post_stop and "" not in _authorizers_in_files(roll):
         expected = find_common_authorizer(_known_settings(roll))
         before = replace(before, static={**expected, **before.static})
     lost = find_lost_at_start(before, now, roll.planned_settings.get(node.id))

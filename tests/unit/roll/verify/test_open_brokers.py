@@ -107,3 +107,15 @@ def test_canary_with_an_authorizer_does_not_stop_a_job_on_the_other_brokers(clus
     world.restart_by_hand(1)
 
     assert world.run_job().code == "done"
+
+
+@pytest.mark.parametrize("has_acl", [True, False])
+def test_job_finishes_if_it_rolls_back_acls_that_only_some_brokers_have(cluster, has_acl):
+    world = cluster({}, post_stop=UPGRADE)
+    world.has_acl = has_acl
+    world.edit(LINE, [1, 2])
+    world.restart_by_hand(1, 2)
+    world.edit({AUTHORIZER: ""}, [1, 2])
+
+    assert world.run_job().code == "done"
+    assert not world.lock.marker
