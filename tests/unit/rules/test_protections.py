@@ -64,7 +64,9 @@ BOTH = {
         (SSL | {OWN: "requested"}, RENAMED, []),
         (SSL | {OWN: "required"}, listener("SASL_PLAINTEXT", "EXTERNAL"), []),
         (SSL | {OWN: "required"}, RENAMED | {GENERAL: "none"}, [INHERITED]),
+        (SASL_SSL | {OWN: "required"}, RENAMED, [INHERITED]),
         # the other name is another listener
+        (SSL | {OWN: "required"}, listener("SASL_SSL", "EXTERNAL"), []),
         (SSL | {OWN: "required"}, listener("SSL", "EXTERNAL", port=9094), []),
         (SSL | {OWN: "required"}, BOTH | {OWN: "required"}, []),
         (BOTH | {OWN: "required"}, RENAMED, []),
