@@ -30,6 +30,7 @@ from kafka_rolling_restart.rules.settings import (
     LISTENER_PREFIX,
     NODE_IDS,
     PLAUSIBLE_NAME,
+    ROLES,
     find_override,
     in_effect,
 )
@@ -37,7 +38,15 @@ from kafka_rolling_restart.rules.settings import (
 HIDDEN = "(hidden)"
 NOT_SET = "(not set)"
 PLAIN_TYPES = ("SHORT", "INT", "LONG", "DOUBLE", "BOOLEAN")
-STORE_LOCATIONS = ("ssl.keystore.location", "ssl.truststore.location")
+KEY_STORE = "ssl.keystore.location"
+STORE_LOCATIONS = (KEY_STORE, "ssl.truststore.location")
+# A KRaft broker validates a dynamic key store at its start, as an update of the one in its file.
+# Deleting the setting is no remedy: the listener would serve the old store at once.
+MAY_DISCARD = (
+    "if the new certificate has another subject or an additional name, the start will DISCARD all "
+    "dynamic settings. Before the roll, point the dynamic setting to the new store. If Kafka "
+    "rejects that, copy the new store over the dynamic one"
+)
 MIN_SIMILARITY = 0.85  # of a misspelled name; plugins have names that Kafka does not know
 
 
@@ -82,7 +91,8 @@ def _compare_setting(name: str, running: RunningSettings, upcoming: NextSettings
         return None
     added_default = Change(name, NOT_SET, _shown(new, is_set=True))
     change = _compare_values(name, running, upcoming) or added_default
-    return describe_override(change, dynamic, running, upcoming)
+    change = describe_override(change, dynamic, running, upcoming)
+    return _with_discard_risk(change) if _is_kraft_key_store(name, upcoming) else change
 
 
 def _compare_presence(name: str, running: RunningSettings, upcoming: NextSettings) -> Change | None:
@@ -146,10 +156,20 @@ def _with_dynamic_stores(
         return change
     stores = " and ".join(f"{listener} at {path}" for listener, path in in_use.items())
     change = change.with_note(f"a dynamic setting keeps the store of listener {stores}")
-    has_effect = any(
-        listener not in in_use and not upcoming.has(name) for listener, name in own_names.items()
-    )
+    without_own_line = {listener for listener, name in own_names.items() if not upcoming.has(name)}
+    if without_own_line & in_use.keys() and _is_kraft_key_store(change.name, upcoming):
+        return _with_discard_risk(change)
+    has_effect = bool(without_own_line - in_use.keys())
     return change if has_effect else replace(change, status=Status.NO_EFFECT)
+
+
+def _is_kraft_key_store(name: str, upcoming: NextSettings) -> bool:
+    is_key_store = LISTENER_PREFIX.sub("", name) == KEY_STORE
+    return is_key_store and upcoming.has(name) and upcoming.has(ROLES)
+
+
+def _with_discard_risk(change: Change) -> Change:
+    return replace(change.with_note(MAY_DISCARD), status=Status.PLANNED, is_risky=True)
 
 
 def _shown(value: str, is_set: bool) -> str:

@@ -5,7 +5,7 @@ raise it in steps. A KRaft broker applies that rule at its start too, to the cou
 that fails, it discards all its dynamic settings, and joins the cluster (KAFKA-20890). So does any
 other setting that it rejects. It no longer lists those of a listener, and still lists the others,
 so that only their values in effect show the loss. A listener's setting stays listed if the file has
-a line of the same name, whether or not the broker applies it.
+a line of the same name, and then has the file's value in effect.
 """
 
 import re

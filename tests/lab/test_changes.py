@@ -2,9 +2,7 @@
 
 import json
 import re
-import ssl
 import time
-from pathlib import Path
 
 import pytest
 from kafka.admin import ConfigResource, ConfigResourceType
@@ -19,7 +17,6 @@ from tests.support.clusters.old_records import (
 from .cache import on_labs
 from .kafka_tools import run_kafka_tool
 from .kraft import KraftLab
-from .settings import SECURE_PORT
 
 RETENTION_CHECK_S = 3
 ARGUMENTS = ("-t", "lab", "--no-confirm", "--check-interval", "0.5", "--check-count", "2")
@@ -179,28 +176,3 @@ def test_higher_min_isr_blocks_writes_only_during_restarts(kraft_lab, lab_cache,
 
     assert len(warnings) == warning_count
     assert all("while another broker is down" in warning for warning in warnings)
-
-
-def served_certificate(host):
-    return ssl.get_server_certificate((host.address, SECURE_PORT), timeout=20)
-
-
-def test_general_key_store_has_no_effect_after_a_certificate_reload(boot):
-    lab = boot(KraftLab, version="3.9", controllers=1)
-    host = lab.hosts[0]
-    old = re.search("ssl.keystore.location=(.*)", properties(host).read_text())[1]
-    set_dynamic(lab, {"listener.name.sasl_ssl.ssl.keystore.location": old}, broker_id=1)
-    # With another subject, the start would reject the dynamic store, and discard it.
-    old_store = Path(old).read_bytes()
-    new = lab.authority.issue("broker-1", host.address).rename(host.directory / "renewed.pem")
-    Path(old).write_bytes(old_store)
-    edit([host], old, str(new))
-    served = served_certificate(host)
-
-    output = run(lab, "--broker-ids 1").output
-
-    assert f"no effect on broker 1: ssl.keystore.location={new}" in output
-    assert f"listener SASL_SSL at {old}" in output
-    assert f"{old} is in use" in output
-    assert "WARNING" not in output
-    assert served_certificate(host) == served

@@ -6,6 +6,7 @@ that discards its dynamic settings.
 """
 
 import json
+import shutil
 import time
 
 from kafka.admin import ConfigResource, ConfigResourceType
@@ -17,7 +18,7 @@ from kafka_rolling_restart.registry.kafka.configs import BROKER_RESOURCE, TOPIC_
 from kafka_rolling_restart.settings.access import KafkaAccess
 from tests.lab.broker import KAFKA_PORT
 from tests.lab.kraft import KraftLab
-from tests.support.clusters.lab_edits import set_dynamic
+from tests.support.clusters.lab_edits import edit, set_dynamic
 from tests.support.samples.recorded_configs import DISCARDS_FILE, FILE
 
 TOPICS = {
@@ -40,6 +41,7 @@ DYNAMIC_SETTINGS = {
     "unclean.leader.election.enable": "FALSE",
 }
 PASSWORD = "listener.name.plaintext.ssl.key.password"
+KEY_STORE = "listener.name.sasl_ssl.ssl.keystore.location"  # the file has this line too
 
 
 def describe(lab, resource_type, name, keys=None):
@@ -95,8 +97,8 @@ def record(lab):
 
 def dynamic_settings(lab):
     """Return the value in effect and the synonyms of each setting that a test needs."""
-    names = {*DYNAMIC_SETTINGS, PASSWORD, "log.retention.hours", "process.roles"}
-    return {
+    names = {*DYNAMIC_SETTINGS, PASSWORD, KEY_STORE, "log.retention.hours", "process.roles"}
+    settings = {
         config.name: [
             config.value,
             [[item.name, item.value, item.source] for item in config.synonyms],
@@ -104,14 +106,22 @@ def dynamic_settings(lab):
         for config in describe(lab, BROKER_RESOURCE, "1")
         if config.name in names
     }
+    text = json.dumps(settings).replace(str(lab.hosts[0].directory), "/etc/kafka")
+    return json.loads(text.replace(str(lab.directory), "/etc/kafka"))
 
 
 def record_discards(lab):
+    host = lab.hosts[0]
+    store = lab.authority.issue("broker-1", host.address)
+    edit([host], "", f"{KEY_STORE}={shutil.copy(store, host.directory / 'old.pem')}\n")
+    host.restart()
+    lab.wait_healthy()
+    set_dynamic(lab, {KEY_STORE: shutil.copy(store, host.directory / "new.pem")}, broker_id=1)
     set_dynamic(lab, DYNAMIC_SETTINGS)
     set_dynamic(lab, {PASSWORD: "1234"}, broker_id=1)
     set_dynamic(lab, {"num.replica.fetchers": "4"})
     applied = dynamic_settings(lab)
-    lab.hosts[0].restart()
+    host.restart()
     lab.wait_healthy()
     return {"applied": applied, "discarded": dynamic_settings(lab)}
 

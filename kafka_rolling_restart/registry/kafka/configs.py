@@ -62,12 +62,15 @@ def _find_dynamic(config: Any) -> DynamicSetting | None:
 
 def _is_discarded(dynamic: DynamicSetting, in_effect: str | None) -> bool:
     """Kafka lists a dynamic setting as it was written, but the value in effect in its own spelling.
-    So only numbers and the cleanup policy are compared. Of those, ``in_effect`` is None if the
-    setting has no default."""
+    So only numbers, the cleanup policy and the paths of stores are compared. Of those,
+    ``in_effect`` is None if the setting has no default."""
     if dynamic.value is None or CLAMPED.fullmatch(dynamic.name):
         return False
     if dynamic.name == "log.cleanup.policy":
         return _policies(dynamic.value) != _policies(in_effect or "")
+    if dynamic.name.endswith("store.location"):
+        is_from_provider = "${" in dynamic.value  # only the value in effect is resolved
+        return not is_from_provider and dynamic.value.strip() != (in_effect or "").strip()
     try:
         number = float(dynamic.value)
         return in_effect is None or float(in_effect) != number

@@ -15,7 +15,9 @@ BROKEN = "configuration-broken"
 NOT_RECORDED = "This could not be recorded in the cluster, so disable any automatic retry"
 FIND_CAUSE = (
     'Find the rejected setting in the broker\'s log, on the line after "could not be applied", and '
-    "correct that cause on every host, such as a key store whose file is gone"
+    "correct that cause on every host, such as a key store whose file is gone. If a dynamic key "
+    "store has another subject or other names than that of the properties file, copy the new store "
+    "over the old one"
 )
 AWAIT_SNAPSHOT = (
     "From Kafka 4.1, if that is a thread count which was changed in steps, let the broker run for "

@@ -10,6 +10,7 @@ from kafka_rolling_restart.hosts.base import Readiness, Unchecked
 from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place
 from kafka_rolling_restart.model.broker import Broker, names
 from kafka_rolling_restart.model.changes import RunningSettings, Unreadable
+from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.severity import SKIP_CHECK, Fault, Moment, Severity
 from kafka_rolling_restart.model.tls import NodeTls
 from kafka_rolling_restart.output.items import Brief
@@ -23,6 +24,7 @@ from kafka_rolling_restart.rules.certificates import (
     judge_node,
     without_overridden,
 )
+from kafka_rolling_restart.rules.settings import ROLES
 from kafka_rolling_restart.text import utc_text
 
 SUBJECT = "the TLS stores"
@@ -37,7 +39,9 @@ INSTALL_VALID_CERTIFICATE = Instruction(
 def with_certificates(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readiness]:
     """Return what the preflight found on each host, with the verdict on its TLS stores added."""
     nodes = {
-        node_id: _as_in_effect(roll.brokers[node_id], host.tls, roll.running_settings[node_id])
+        node_id: _as_in_effect(
+            roll.brokers[node_id], host.tls, roll.running_settings[node_id], host.settings
+        )
         for node_id, host in ready.items()
     }
     roll.tls_in_preflight = nodes
@@ -70,11 +74,13 @@ def report_earliest_expiry(roll: Roll, ready: Mapping[int, Readiness]) -> None:
 def require_usable_stores(roll: Roll, node: Broker) -> None:
     """Raise `EndedEarly` if the node could not serve with its stores after a restart, according to
     the check of its configuration that has just run. Only warn if a task may still repair them."""
-    tls = roll.hosts[node.id].last_configuration.tls
+    configuration = roll.hosts[node.id].last_configuration
+    tls = configuration.tls
     severity = _severity(roll, node.id, Moment.BEFORE_STOP)
     in_effect = tls
     if judge_node(tls).problems:  # only then are the dynamic settings worth a request
-        in_effect = _as_in_effect(node, tls, read_running_settings(roll, node))
+        running = read_running_settings(roll, node)
+        in_effect = _as_in_effect(node, tls, running, configuration.settings)
     verdict = judge_node(in_effect, severity=severity)
     if verdict.problems:
         problem = verdict.problems[0]
@@ -135,7 +141,10 @@ def _warn_if_unchecked(roll: Roll, node: Broker, reason: str, when: str) -> None
         roll.warn_once(text, code="configuration-unchecked", is_urgent=True)
 
 
-def _as_in_effect(node: Broker, tls: NodeTls, running: RunningSettings | Unreadable) -> NodeTls:
+def _as_in_effect(
+    node: Broker, tls: NodeTls, running: RunningSettings | Unreadable, file: NextSettings | None
+) -> NodeTls:
     if isinstance(running, RunningSettings):
-        return without_overridden(tls, running.dynamic)
+        names = file.names if file else running.static
+        return without_overridden(tls, running.dynamic, is_kraft=ROLES in names)
     return without_overridden(tls, None) if node.is_broker else tls

@@ -131,8 +131,8 @@ class SettingsWorld(JobWorld):
             is_lost = has_discarded and not (is_cluster_wide and self.keeps_cluster_wide)
             if is_lost and name.startswith("listener.name.") and name not in static:
                 continue
-            # As in `read_broker`, the loss shows only in a number or the cleanup policy.
-            is_compared = value.lstrip("-").isdecimal() or name == "log.cleanup.policy"
+            # As in `read_broker`, the loss shows only in a number, the cleanup policy or a store.
+            is_compared = value.lstrip("-").isdecimal() or name.endswith((".policy", ".location"))
             shows = is_lost and is_compared and value != (DEFAULTS | static).get(name)
             (discarded if shows else applied)[name] = DynamicSetting(name, value, is_cluster_wide)
         return RunningSettings(static, DEFAULTS, applied, discarded)

@@ -15,6 +15,7 @@ from tests.support.fakes.kafka import FakeKafka, FakeState
 from tests.support.samples import recorded_configs
 
 RETENTION_HOURS = "log.retention.hours"
+KEY_STORE = "listener.name.sasl_ssl.ssl.keystore.location"
 RETENTION_MS = "log.retention.ms"
 # The values of config_source in a DescribeConfigs response.
 DYNAMIC_BROKER_CONFIG = 2
@@ -102,6 +103,23 @@ def test_discarded_settings_override_nothing():
     assert [count.line for count in find_actual_discard(running).counts] == [
         "num.replica.fetchers=4"
     ]
+
+
+@pytest.mark.parametrize("state", ["applied", "discarded"])
+def test_dynamic_store_is_discarded_if_that_of_the_file_is_in_effect(state):
+    running = read_running_settings(FakeState(**recorded_configs.dynamic_settings(state)))
+
+    assert (KEY_STORE in running.discarded) is (state == "discarded")
+    assert (KEY_STORE in running.overridden_by) is (state == "applied")
+
+
+def test_store_from_a_config_provider_is_not_taken_for_discarded():
+    state = FakeState(
+        broker_settings={KEY_STORE: [[KEY_STORE, "${env:STORE}", DYNAMIC_BROKER_CONFIG]]},
+        values_in_effect={KEY_STORE: "/etc/kafka/new.pem"},
+    )
+
+    assert read_running_settings(state).discarded == {}
 
 
 def test_value_that_kafka_clamps_is_not_taken_for_discarded():

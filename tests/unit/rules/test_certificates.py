@@ -572,6 +572,14 @@ def test_node_that_serves_no_certificate_is_not_newly_unchecked(ca):
     assert find_newly_unchecked(NodeTls(), NodeTls(unchecked="timed out")) == ""
 
 
+def test_rejected_store_without_an_override_does_not_mention_one():
+    assert without_overridden(REJECTED, {}, is_kraft=True) == REJECTED
+
+
+def test_dynamic_store_adds_no_rejection():
+    assert verdict_codes(without_overridden(NO_KEY, OTHER_STORE, is_kraft=True)) == Codes()
+
+
 def test_unknown_dynamic_settings_do_not_hide_why_a_failure_is_harmless():
     tls = node_with_listener(handshake_failure="no key", excuse="It already fails today")
     (warning,) = judge_node(without_overridden(tls, None)).warnings

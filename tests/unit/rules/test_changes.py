@@ -382,6 +382,55 @@ def test_general_store_has_no_effect_if_every_tls_listener_overrides_it(
 
     assert change.status is status
     assert "listener A at /a" in change.note
+    assert not change.is_risky  # with ZooKeeper
+
+
+def store_changes(old, new, dynamic, roles="broker"):
+    lines = {"listeners": "A://:9093", "listener.security.protocol.map": "A:SSL"}
+    lines |= {"process.roles": roles} if roles else {}
+    settings = {name: DynamicSetting(name, path, False) for name, path in dynamic.items()}
+    return compare(running_settings(lines | old, **settings), next_settings(lines | new))
+
+
+@pytest.mark.parametrize("name", [KEY_STORE, OF_A])
+def test_new_key_store_under_a_dynamic_one_is_highlighted_with_kraft(name):
+    (change,) = store_changes({name: "/old"}, {name: "/new"}, {OF_A: "/a"})
+
+    assert (change.status, change.is_risky) == (Status.PLANNED, True)
+    assert "DISCARD" in change.note
+    assert "copy the new store" in change.note
+    assert "delet" not in change.note
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "dynamic", "roles"),
+    [
+        pytest.param({KEY_STORE: "/old"}, {KEY_STORE: "/old"}, "/new", "broker", id="a reload"),
+        pytest.param({KEY_STORE: "/old"}, {KEY_STORE: "/new"}, "/new", "broker", id="both"),
+        pytest.param({OF_A: "/old"}, {OF_A: "/new"}, "/new", "broker", id="both, own line"),
+        pytest.param({OF_A: "/old"}, {OF_A: "/new"}, "/a", "", id="ZooKeeper"),
+        pytest.param({KEY_STORE: "/old"}, {}, "/a", "broker", id="no new store"),
+        pytest.param(
+            {KEY_STORE: "/old", OF_A: "/own"},
+            {KEY_STORE: "/new", OF_A: "/own"},
+            "/a",
+            "broker",
+            id="the listener does not use the general store",
+        ),
+    ],
+)
+def test_sound_edit_of_a_key_store_is_not_highlighted(old, new, dynamic, roles):
+    changes = store_changes(old, new, {OF_A: dynamic}, roles)
+
+    assert [change for change in changes if change.is_risky] == []
+
+
+def test_new_trust_store_under_a_dynamic_one_has_no_effect():
+    name = "listener.name.a.ssl.truststore.location"
+
+    (change,) = store_changes({name: "/old"}, {name: "/new"}, {name: "/a"})
+
+    assert (change.status, change.is_risky) == (Status.NO_EFFECT, False)
 
 
 @pytest.mark.parametrize(

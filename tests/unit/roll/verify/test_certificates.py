@@ -5,16 +5,19 @@ from dataclasses import replace
 
 import pytest
 
+from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.base import Readiness
 from kafka_rolling_restart.hosts.start_check.listeners import needs_served
 from kafka_rolling_restart.hosts.start_check.response import Configuration
 from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
+from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.severity import Repairs
 from kafka_rolling_restart.model.tls import NodeTls, Store, TlsListener
 from kafka_rolling_restart.roll.verify.certificates import (
     report_earliest_expiry,
     require_usable_stores,
     require_valid_certificates,
+    with_certificates,
 )
 from tests.simulation.world import World
 from tests.support.samples.certificates import CertificateAuthority, chain_of
@@ -164,6 +167,56 @@ def test_expired_store_that_a_dynamic_setting_overrides_is_ignored(tmp_path, has
     require_usable_stores(roll, roll.brokers[1])
 
     assert world.console.errors == []
+
+
+KRAFT = {"process.roles": "broker"}
+
+
+def find_refusals(tls, dynamic_name, started_with, file):
+    """Return what the plan and the check before the stop refuse under a dynamic store."""
+    roll = TlsWorld(tls, tls, has_tasks=False).make_roll()
+    name = f"listener.name.a.ssl.{dynamic_name}.location"
+    overrides = {name: DynamicSetting(name, "/renewed.p12", is_cluster_wide=False)}
+    running = roll.running_settings[1] = RunningSettings(started_with, overridden_by=overrides)
+    roll.registry.running_settings = lambda _id: running
+    settings = None if file is None else NextSettings(file)
+    roll.hosts[1]._start_check.result = Configuration(tls=tls, settings=settings)
+
+    plan = with_certificates(roll, {1: Readiness(tls=tls, settings=settings)})
+    refusals = [problem.text for problem in plan[1].problems]
+    try:
+        require_usable_stores(roll, roll.brokers[1])
+    except EndedEarly as error:
+        refusals.append(str(error))
+    return refusals
+
+
+@pytest.mark.parametrize("dynamic_name", ["keystore", "truststore"])
+@pytest.mark.parametrize(
+    ("started_with", "file", "count"),
+    [
+        pytest.param(KRAFT, KRAFT, 2, id="KRaft"),
+        pytest.param(KRAFT, None, 2, id="KRaft, but the file is too large to compare"),
+        pytest.param({}, KRAFT, 2, id="a migration"),
+        pytest.param({}, {}, 0, id="ZooKeeper"),
+    ],
+)
+def test_broken_store_under_a_dynamic_one_is_refused_only_with_kraft(
+    dynamic_name, started_with, file, count
+):
+    tls = NodeTls((TlsListener("A", rejection="no such file"),), time.time())
+
+    refusals = find_refusals(tls, dynamic_name, started_with, file)
+
+    assert len(refusals) == count
+    assert all("opens the store in the properties file first" in text for text in refusals)
+
+
+@pytest.mark.parametrize("days", [365, -1])
+def test_old_store_that_a_reload_has_kept_is_not_refused(tmp_path, days):
+    old = chain_of(CertificateAuthority(tmp_path).issue("old", days=days))
+
+    assert find_refusals(node_tls_with(old, time.time()), "keystore", KRAFT, KRAFT) == []
 
 
 def test_plan_reports_the_earliest_expiry(tmp_path):

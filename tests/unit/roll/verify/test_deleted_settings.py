@@ -66,6 +66,7 @@ def test_roll_finishes_if_a_setting_is_deleted_during_a_restart(
     [
         pytest.param(KEY_STORE, {}, False, id="the only setting"),
         pytest.param(KEY_STORE | KEY_STORE_TYPE, KEY_STORE_TYPE, False, id="one is only listed"),
+        pytest.param(KEY_STORE, dict.fromkeys(KEY_STORE, "/old.pem"), False, id="the file's store"),
         pytest.param(KEY_STORE | CONNECTIONS, {}, True, id="the other scope survives"),
         pytest.param({THREADS: "12"}, {}, False, id="a count out of range"),
         pytest.param(MAX_BYTES | CONNECTIONS, {}, False, id="another setting shows it"),
@@ -207,3 +208,13 @@ def test_only_numbers_are_shown_of_discarded_settings(cluster):
     assert f"{FETCHERS}=4" in outcome.line
     assert "jwks.endpoint.url" in outcome.line
     assert "abc123" not in outcome.text + world.output
+
+
+@pytest.mark.parametrize("others", [{}, {"log.retention.ms": "2592000000"}])
+def test_steps_after_a_discard_advise_copying_the_new_key_store(cluster, others):
+    world = cluster(KEY_STORE | others)
+    world.ids_without_key_store = {1}
+
+    steps = world.run_job().steps
+
+    assert any("copy the new store" in step.text for step in steps)
