@@ -1,6 +1,7 @@
 """Read the settings of a running broker, or of the topics, and retry a request that fails."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
@@ -11,6 +12,8 @@ from kafka_rolling_restart.model.changes import RunningSettings, TopicSettings, 
 from kafka_rolling_restart.registry.base import Registry
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.rules.hazards import HAZARDS, running_data_dirs
+from kafka_rolling_restart.rules.protections import as_far_as_known
+from kafka_rolling_restart.rules.settings import as_running
 
 ATTEMPTS = 3
 RETRY_S = 2.0
@@ -36,6 +39,30 @@ def settings_of_all_brokers(roll: Roll) -> dict[int, RunningSettings | Unreadabl
     }
     roll.running_settings.update(roll.clock.in_parallel(requests))
     return {broker.id: roll.running_settings[broker.id] for broker in brokers}
+
+
+def settings_before_restart(roll: Roll, node: Broker) -> RunningSettings | None:
+    """Return what a broker must not lose. If it does not report its settings, the last file that
+    this run has accepted stands in for them, together with whatever a denied request shows."""
+    running = roll.running_settings.get(node.id)
+    file = roll.planned_settings.get(node.id)
+    known = as_far_as_known(running)
+    if isinstance(running, RunningSettings) or file is None or not node.is_broker:
+        return known
+    stand_in = as_running(file)
+    return replace(stand_in, static={**known.static, **stand_in.static}) if known else stand_in
+
+
+def reports_settings(roll: Roll, node: Broker) -> bool:
+    return isinstance(roll.running_settings.get(node.id), RunningSettings)
+
+
+def accept_file(roll: Roll, node: Broker) -> None:
+    """Keep the file that the check before a broker's stop has read. Call this only once that file
+    has passed every check: a refusal is retried, and would then compare the file with itself."""
+    file = roll.hosts[node.id].last_configuration.settings
+    if file is not None and node.is_broker:
+        roll.planned_settings[node.id] = file
 
 
 def running_dirs_of(roll: Roll, node_id: int) -> tuple[str, ...]:

@@ -36,10 +36,6 @@ CHECK_CONSUMERS = (
     "Consumers may have reset their offsets meanwhile, so they may repeat or skip records. Check "
     "their groups"
 )
-MAY_BE_OVERRIDDEN = (
-    "A dynamic setting may prevent that, but to see one, the tool needs a listener and "
-    "DescribeConfigs on the cluster"
-)
 MAX_TOPICS = 5  # in a message; the steps list all of them
 
 

@@ -9,8 +9,8 @@ discards, which is treated as one. A roll looks for it at four moments:
 4. As soon as the broker has joined (`rejoin.py`). That covers a file that the start generates, and
    hosts that cannot be checked.
 
-If a broker does not report its settings, its file stands in for them: at the second moment, the
-file that the plan has read, and at the third, the file from before the stop.
+If a broker does not report its settings, a file stands in for them at the second and the third
+moment: see `settings_before_restart`.
 
 After the last two, `leave_stopped.py` makes sure that the broker does not run, and
 `recorded_losses.py` refuses later runs. `loss_messages.py` has the texts.
@@ -21,6 +21,7 @@ from dataclasses import replace
 from functools import partial
 
 from kafka_rolling_restart.errors import EndedEarly
+from kafka_rolling_restart.incident import as_sentences
 from kafka_rolling_restart.model.broker import Broker
 from kafka_rolling_restart.model.changes import (
     DataLoss,
@@ -36,9 +37,15 @@ from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import (
     read_running_settings,
     read_topic_settings,
+    reports_settings,
     request_settings,
+    settings_before_restart,
 )
-from kafka_rolling_restart.roll.trouble.lost_settings import describe_discard
+from kafka_rolling_restart.roll.trouble.lost_settings import (
+    HIDDEN_FROM_LATER_RUNS,
+    MAY_BE_OVERRIDDEN,
+    describe_discard,
+)
 from kafka_rolling_restart.rules.changes import as_read_at_start
 from kafka_rolling_restart.rules.discards import (
     Discard,
@@ -55,7 +62,7 @@ from kafka_rolling_restart.rules.hazards import (
     next_log_dirs,
     topics_at_risk,
 )
-from kafka_rolling_restart.rules.settings import ROLES, as_running
+from kafka_rolling_restart.rules.settings import ROLES
 
 ReadTopics = Callable[[], TopicSettings | Unreadable]
 
@@ -152,39 +159,24 @@ def require_safe_stop(roll: Roll, node: Broker) -> None:
         running = roll.running_settings[node.id] = read_running_settings(roll, node)
         if isinstance(running, Unreadable):
             _warn_unchecked(roll, node, f"its settings could not be read: {running.reason}")
-    if not isinstance(running, RunningSettings):
-        _require_intact_file(roll, node)
+    planned = roll.planned_settings.get(node.id)
+    if isinstance(running, RunningSettings):
+        is_kraft = ROLES in running.static or (planned and planned.has(ROLES))
+        if running.overridden_by or is_kraft:
+            roll.running_settings[node.id] = _with_current_dynamic(roll, node, running)
+    before = settings_before_restart(roll, node)
+    if before is None:
         return
     configuration = roll.hosts[node.id].last_configuration
-    planned = roll.planned_settings.get(node.id)
-    if running.overridden_by or ROLES in running.static or (planned and planned.has(ROLES)):
-        running = roll.running_settings[node.id] = _with_current_dynamic(roll, node, running)
     if configuration.settings is None:
         if planned is not None:
             reason = f"the check on its host did not complete: {configuration.why_unchecked}"
             _warn_unchecked(roll, node, reason)
         return
-    _require_no_loss(roll, node, running, configuration.settings)
-    roll.planned_settings[node.id] = configuration.settings
-
-
-def _require_intact_file(roll: Roll, node: Broker) -> None:
-    """Judge only what a step of this run may have changed, because a dynamic setting that cannot be
-    read may make a lost line harmless."""
-    file = roll.hosts[node.id].last_configuration.settings
-    if file is None or not node.is_broker:
-        return
-    if roll.tasks.pre_stop and (planned := roll.planned_settings.get(node.id)):
-        _require_no_loss(roll, node, as_running(planned), file)
-    roll.planned_settings[node.id] = file
-
-
-def _require_no_loss(
-    roll: Roll, node: Broker, running: RunningSettings, file: NextSettings
-) -> None:
     read_topics = partial(read_topic_settings, roll.registry, roll.clock)
-    planned = roll.planned_settings.get(node.id)
-    if refusal := describe_refusal(roll, running, file, read_topics, planned):
+    if refusal := describe_refusal(roll, before, configuration.settings, read_topics, planned):
+        if not reports_settings(roll, node):
+            refusal = as_sentences(refusal, MAY_BE_OVERRIDDEN, HIDDEN_FROM_LATER_RUNS)
         raise EndedEarly(f"{node} was not stopped: {refusal}", code=LOSES_DATA)
 
 
@@ -223,10 +215,14 @@ def read_file(roll: Roll, node: Broker) -> NextSettings | None:
     return configuration.settings
 
 
-def find_loss_in_file(
-    roll: Roll, node: Broker, before: RunningSettings, file: NextSettings
-) -> DataLoss | None:
-    return _find_loss_after_stop(roll, node, before, file, find_certain_discard(before, file))
+def find_loss_in_file(roll: Roll, node: Broker, file: NextSettings) -> DataLoss | None:
+    before = settings_before_restart(roll, node)
+    if before is None:
+        return None
+    loss = _find_loss_after_stop(roll, node, before, file, find_certain_discard(before, file))
+    if loss and not reports_settings(roll, node):
+        return replace(loss, reason=as_sentences(loss.reason, MAY_BE_OVERRIDDEN))
+    return loss
 
 
 def find_loss_after_start(

@@ -27,6 +27,14 @@ CORRECT_SOURCE = (
     "If a task, --while-stopped or a template writes the file, correct that too, or a resumed roll "
     "would spread the fault"
 )
+MAY_BE_OVERRIDDEN = (
+    "A dynamic setting may prevent that, but to see one, the tool needs a listener and "
+    "DescribeConfigs on the cluster"
+)
+HIDDEN_FROM_LATER_RUNS = (
+    "A LATER RUN CANNOT SEE THIS, because the broker does not report its settings, so check every "
+    "broker's file before you resume"
+)
 MAX_LINES = 5  # in a message
 
 

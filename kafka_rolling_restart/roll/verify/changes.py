@@ -1,12 +1,15 @@
-"""Apply `rules/changes.py` to a roll: show in the plan what each restart will change, and report
-afterwards what did change. `lost_lines.py` has the changes that are refused."""
+"""Apply `rules/changes.py` to a roll: show in the plan what each restart will change, hold a
+confirmed run to that plan, and report afterwards what did change. `lost_lines.py` has the changes
+that every run refuses."""
 
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
 
+from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.base import Readiness
+from kafka_rolling_restart.incident import as_sentences
 from kafka_rolling_restart.model.broker import Broker, counted, name_ids
 from kafka_rolling_restart.model.changes import Change, RunningSettings, Status, Unreadable
 from kafka_rolling_restart.model.verdict import Problem
@@ -15,7 +18,12 @@ from kafka_rolling_restart.output.items import Brief
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA
 from kafka_rolling_restart.roll.losses.lost_lines import describe_refusal
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.running_settings import read_topic_settings
+from kafka_rolling_restart.roll.running_settings import (
+    read_topic_settings,
+    reports_settings,
+    settings_before_restart,
+)
+from kafka_rolling_restart.roll.trouble.lost_settings import HIDDEN_FROM_LATER_RUNS
 from kafka_rolling_restart.roll.verify.config_commands import describe_lower_min_isr, with_command
 from kafka_rolling_restart.roll.verify.discards import (
     CHANGES,
@@ -163,6 +171,38 @@ def _report_not_compared(roll: Roll) -> None:
             roll.report.warn(text, code=CHANGES, is_urgent=roll.settings.dry_run)
             continue
         roll.report.say(f"NOTE: {text}", code=CHANGES)
+
+
+# Before the stop
+
+
+def require_confirmed_changes(roll: Roll, node: Broker) -> None:
+    """Raise `EndedEarly` for a harmful change that the confirmed plan did not show, according to
+    the check on the host that has just run. Tasks and commands are expected to edit the file."""
+    if roll.settings.no_confirm or roll.tasks.any:
+        return
+    before = settings_before_restart(roll, node)
+    file = roll.hosts[node.id].last_configuration.settings
+    if before is None or file is None:
+        return
+    shown = {(change.name, change.new) for change in roll.record(node).changes if change.is_risky}
+    accepted = roll.accepted_lines.get(node.id, set())
+    unconfirmed = [
+        change
+        for change in compare(without_lost_overrides(before, file), file)
+        if change.is_risky
+        and (change.name, change.new) not in shown
+        and change.name not in accepted
+    ]
+    if unconfirmed:
+        text = as_sentences(
+            f"{node} was not stopped: the plan that you confirmed did not show "
+            f"{listed(unconfirmed)}",
+            "Correct the file and whatever has written it. If you intend the change, run the "
+            "resume command, and confirm its plan",
+            "" if reports_settings(roll, node) else HIDDEN_FROM_LATER_RUNS,
+        )
+        raise EndedEarly(text, code=CHANGES)
 
 
 # After the restart

@@ -21,9 +21,14 @@ from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.running_settings import settings_of_all_brokers
+from kafka_rolling_restart.roll.running_settings import (
+    reports_settings,
+    settings_before_restart,
+    settings_of_all_brokers,
+)
 from kafka_rolling_restart.roll.trouble.lost_settings import (
     BROKEN,
+    HIDDEN_FROM_LATER_RUNS,
     correct_before_run,
     describe_discard,
     describe_fixes,
@@ -77,7 +82,7 @@ def with_lost_protections(roll: Roll, ready: Mapping[int, Readiness]) -> dict[in
                 problems=(*host.problems, Problem(refusal, code=BROKEN)),
                 warnings=tuple(warning for warning in host.warnings if warning != repeated),
             )
-        elif lost.static and not isinstance(roll.running_settings[node_id], RunningSettings):
+        elif lost.static and not reports_settings(roll, node):
             # Without the running settings, the plan has no changes that would show it.
             warning = Problem(_describe_finding(node, lost), code=BROKEN, is_urgent=True)
             host = replace(host, warnings=(*host.warnings, warning))
@@ -134,6 +139,10 @@ def require_protections_at_stop(roll: Roll, node: Broker) -> None:
     accepted = roll.accepted_lines.setdefault(node.id, set())
     lost = _find_before_stop(roll, node, upcoming).without(accepted)
     if refusal := _describe_refusal(roll, node, upcoming, lost):
+        known = as_far_as_known(roll.running_settings.get(node.id))
+        is_from_file = node.is_broker and not reports_settings(roll, node)
+        if is_from_file and not (known and lost.names <= known.static.keys()):
+            refusal = as_sentences(refusal, HIDDEN_FROM_LATER_RUNS)
         raise EndedEarly(f"{node} was not stopped: {refusal}", code=BROKEN)
     if lost.lines:
         accepted.update(lost.names)
@@ -147,7 +156,7 @@ def _find_before_stop(roll: Roll, node: Broker, upcoming: NextSettings | None) -
         return LostSettings()
     if not node.is_broker:
         return _find_on_controller(roll, node, upcoming)
-    running = as_far_as_known(roll.running_settings.get(node.id))
+    running = settings_before_restart(roll, node)
     if running is None:
         return LostSettings()
     if record := roll.marker.lost_settings.get(node.id):
@@ -226,7 +235,7 @@ def record_before_start(roll: Roll, node: Broker, upcoming: NextSettings | None)
 def check_started_broker(roll: Roll, node: Broker, now: RunningSettings, is_stopped: bool) -> None:
     """Record what a broker has lost during its restart, and open an incident unless it
     ``is_stopped`` again."""
-    before = as_far_as_known(roll.running_settings.get(node.id))
+    before = settings_before_restart(roll, node)
     if before is None:
         return
     # The tasks may have dropped the line in an earlier run too.

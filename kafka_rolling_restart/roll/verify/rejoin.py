@@ -11,7 +11,7 @@ A broker can also be back long before it responds to those requests. The check t
 
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 
 from kafka_rolling_restart.errors import BrokerDown
@@ -32,7 +32,6 @@ from kafka_rolling_restart.roll.losses.leave_stopped import (
 )
 from kafka_rolling_restart.roll.losses.loss_messages import (
     LOSES_DATA,
-    MAY_BE_OVERRIDDEN,
     data_loss_error,
 )
 from kafka_rolling_restart.roll.losses.lost_lines import (
@@ -49,7 +48,7 @@ from kafka_rolling_restart.roll.verify.protections import check_started_broker, 
 from kafka_rolling_restart.roll.verify.recorded_settings import clear_if_repaired
 from kafka_rolling_restart.rules.discards import find_actual_discard
 from kafka_rolling_restart.rules.protections import as_far_as_known
-from kafka_rolling_restart.rules.settings import AUTHORIZER, as_running
+from kafka_rolling_restart.rules.settings import AUTHORIZER
 
 MEMBERSHIP_POLL_S = 3.0
 OFFSETS_POLL_S = 0.5
@@ -135,12 +134,7 @@ class RejoinCheck:
         node = self._node
         file = self._next_settings = read_file(roll, node)
         record_before_start(roll, node, file)
-        before = self._old_settings
-        if before is None and node.is_broker and node.id in roll.planned_settings:
-            before = as_running(roll.planned_settings[node.id])
-        if file and before and (loss := find_loss_in_file(roll, node, before, file)):
-            if self._old_settings is None:
-                loss = replace(loss, reason=f"{loss.reason}. {MAY_BE_OVERRIDDEN}")
+        if file and (loss := find_loss_in_file(roll, node, file)):
             leave_stopped(roll, node, loss)
 
     def note_mounts(self) -> None:

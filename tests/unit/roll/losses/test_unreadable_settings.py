@@ -1,4 +1,4 @@
-"""If a broker does not report its settings, the file from before its stop stands in for them."""
+"""If a broker does not report its settings, the file that the run has read stands in for them."""
 
 import pytest
 
@@ -9,7 +9,9 @@ from tests.support.worlds.file_world import LOSES_DATA, UPGRADE, was_restarted
 from tests.support.worlds.settings_world import AUTHORIZER, SettingsWorld
 
 HOURS = "log.retention.hours"
-LINES = {HOURS: "720", AUTHORIZER: "StandardAuthorizer"}
+MIN_ISR = "min.insync.replicas"
+LINES = {HOURS: "720", MIN_ISR: "2", AUTHORIZER: "StandardAuthorizer"}
+LATER_RUN = "A LATER RUN CANNOT SEE THIS"
 
 
 @pytest.fixture(params=["has_acl", "has_listener"])
@@ -83,12 +85,47 @@ def test_ordinary_upgrade_finishes(cluster, lines):
     assert world.run_job().code == "done"
 
 
-@pytest.mark.parametrize("is_after_plan", [False, True])
-def test_file_that_no_step_of_the_run_changes_is_not_refused(cluster, is_after_plan):
+def test_line_that_was_lost_before_the_plan_is_not_noticed(cluster):
     world = cluster(post_stop=UPGRADE)
-    if is_after_plan:
-        world.after_plan = lambda: world.edit({HOURS: None})
-    else:
-        world.edit({HOURS: None})
+    world.edit({HOURS: None})
 
     assert world.run_job().code == "done"
+
+
+@pytest.mark.parametrize("name", LINES)
+def test_line_that_another_process_drops_during_the_run_prevents_the_stop(cluster, name):
+    world = cluster()
+    world.after_plan = lambda: world.edit({name: None}, [2, 3])
+
+    outcome = world.run_job()
+
+    assert outcome.status == ExitStatus.ENDED_EARLY
+    assert f"Restore {name}={LINES[name]} in" in outcome.line
+    assert world.stopped_ids == [1]
+    world.after_plan = lambda: None
+    is_seen_later = world.run_job("--broker-ids=2").code != "done"
+    assert (LATER_RUN in outcome.line) is not is_seen_later
+
+
+@pytest.mark.parametrize("lines", [{HOURS: "168"}, {MIN_ISR: "1"}, {"num.io.threads": "16"}])
+def test_value_that_another_process_writes_during_the_run_is_intended(cluster, lines):
+    world = cluster()
+    world.after_plan = lambda: world.edit(lines, [2, 3])
+
+    assert world.run_job().code == "done"
+
+
+@pytest.mark.parametrize("name", [AUTHORIZER, MIN_ISR])
+def test_protection_that_a_command_drops_holds_the_jobs_until_it_is_restored(cluster, name):
+    world = cluster(post_stop=UPGRADE)
+    world.edit_while_stopped({name: None})
+
+    outcomes = [world.run_job(), world.run_job("--broker-ids=2,3")]
+
+    assert [outcome.status for outcome in outcomes] == [ExitStatus.ENDED_EARLY, ExitStatus.REFUSED]
+    assert [incident.kind for incident in outcomes[0].incidents] == [Kind.UNPROTECTED]
+    assert world.running_without(name) == [1]
+    world.edit_while_stopped({})
+    world.edit(LINES)
+    assert world.run_job().code == "done"
+    assert not world.lock.marker
