@@ -34,6 +34,7 @@ class Throttle(NamedTuple):
 
     settings: tuple[str, ...]  # the names of the topic's settings that list throttled replicas
     server: str  # the address of the broker that reported them
+    is_left_over: bool  # no reassignment of the topic is in progress
 
 
 class RunLock(Protocol):
@@ -158,9 +159,9 @@ class Registry(Protocol):
     def replicas(self, topics: Sequence[str]) -> Sequence[Topic]:
         """Return those of these topics that exist, or none if that is unknown. Never raises."""
 
-    def leftover_throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
-        """Return the replication throttles of those topics that were not being reassigned at the
-        last call of `state`, where both are known. Never raises."""
+    def throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
+        """Return the replication throttles of these topics. Return none if they are unknown, or if
+        the last call of `state` could not list the reassignments. Never raises."""
 
     def running_settings(self, node_id: int) -> RunningSettings:
         """Return the settings of a broker, which only that broker can report."""

@@ -393,8 +393,8 @@ class ZooKeeper:
     def replicas(self, topics: Sequence[str]) -> Sequence[Topic]:
         return self._kafka.replicas(topics)
 
-    def leftover_throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
-        return self._kafka.leftover_throttles(topics)
+    def throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
+        return self._kafka.throttles(topics)
 
     def running_settings(self, node_id: int) -> RunningSettings:
         if not self._speaks_kafka:

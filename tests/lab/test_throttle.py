@@ -1,5 +1,7 @@
-"""A replication throttle that a reassignment left behind keeps a restarted broker out of sync."""
+"""The replication throttle of a reassignment keeps a restarted broker out of sync."""
 
+import json
+import re
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,10 +12,13 @@ from kafka.admin import (  # type: ignore[import-untyped,unused-ignore]
 )
 
 from kafka_rolling_restart.parallel import start_thread
+from tests.support.clusters.lab_edits import run
+from tests.support.clusters.reports import AS_JSON, report_of
 
 from .busy import FOLLOWER, LEADER, RECORD_BYTES, TIMEOUT, UNLIMITED, BusyTopic
 from .cache import on_labs
-from .command import ExitCode
+from .command import ExitCode, run_printed_command
+from .kafka_tools import run_kafka_tool
 from .kraft import KraftLab
 
 WRITE_RATE = 2_000_000  # bytes/s
@@ -49,12 +54,12 @@ def throttled(lab: KraftLab, topic: BusyTopic) -> Iterator[None]:
 
 
 @contextmanager
-def steady_writes(topic: BusyTopic) -> Iterator[None]:
+def steady_writes(topic: BusyTopic, rate: int = WRITE_RATE) -> Iterator[None]:
     stop_event = threading.Event()
 
     def write() -> None:
         while not stop_event.wait(0.25):
-            topic.write(WRITE_RATE // RECORD_BYTES // 4)
+            topic.write(rate // RECORD_BYTES // 4)
 
     writer = start_thread(write)
     try:
@@ -90,3 +95,30 @@ def test_leftover_throttle_is_reported_with_the_command_that_removes_it(
     (final_message,) = [line for line in lines if "[cluster-not-healthy]" in line]
     assert "falling behind" in final_message, result.output
     assert REMOVAL_COMMAND in final_message, result.output
+
+
+def test_throttle_of_a_reassignment_is_named_and_raising_it_lets_the_roll_finish(boot, tmp_path):
+    """The new replica on broker 4 uses up the leader's rate, so the follower never catches up."""
+    lab = boot(KraftLab, version="4.1", brokers=4, controllers=1)
+    file = tmp_path / "reassignment.json"
+    move = {"topic": "moving", "partition": 0, "replicas": [LEADER, 2, FOLLOWER, 4]}
+    file.write_text(json.dumps({"version": 1, "partitions": [move]}))
+    reassign = (
+        f"kafka-reassign-partitions.sh --bootstrap-server {lab.bootstrap} "
+        f"--reassignment-json-file {file}"
+    )
+    with BusyTopic(lab, "moving", has_throttle=False) as topic:
+        topic.write(15_000)
+        with steady_writes(topic, rate=320_000):
+            run_kafka_tool(lab, f"{reassign} --execute --throttle 450000")
+
+            options = f"{AS_JSON} --broker-ids {FOLLOWER},2 --unhealthy-time-limit 60"
+            report = report_of(run(lab, options, ExitCode.ENDED_EARLY))
+
+            assert "throttles topic moving" in report.message
+            assert "Check the logs" not in report.message
+            assert "--delete-config" not in report.message
+            advice = re.search("`(--execute [^`]*)BYTES_PER_SECOND`", report.message)[1]
+            run_kafka_tool(lab, f"{reassign} {advice} 50000000")
+            resumed = run_printed_command(report.resume, lab.env)
+            assert resumed.exit_code == 0, resumed.output

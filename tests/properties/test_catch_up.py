@@ -140,6 +140,42 @@ def test_final_error_blames_a_leftover_throttle_only_if_its_topic_lags(topic, is
     assert ("--delete-config" in final_error) is is_the_cause
 
 
+def reassigning_world(lag_after, other_topic_lags=False):
+    """Like `lagging_world`, while a throttled reassignment adds broker 4 to the lagging topic."""
+    world = lagging_world(lag_after, brokers=(BROKER,) * 4)
+    lagging_at = world.background.at
+
+    def partitions_at(now):
+        (partition,) = lagging_at(now)
+        moving = replace(partition, assigned=(2, 3, 1, 4), adding=(4,))
+        return [moving, replace(partition, topic="other")] if other_topic_lags else [moving]
+
+    world.background.at = partitions_at
+    world.registry.client.throttled = {"big": (FOLLOWER_THROTTLE,)}
+    return world
+
+
+@pytest.mark.parametrize("other_topic_lags", [False, True])
+@pytest.mark.parametrize(
+    ("lag_after", "code"),
+    [
+        (lambda seconds: 1000 + 100 * seconds, "cluster-not-healthy"),
+        (lambda seconds: 90_000 - seconds if seconds < 300 else 0, "under-replicated"),
+    ],
+    ids=["the last line", "the warning"],
+)
+def test_lag_under_a_reassignment_advises_raising_its_throttle(lag_after, code, other_topic_lags):
+    world = reassigning_world(lag_after, other_topic_lags)
+
+    world.run()
+
+    (message,) = errors_with(world, code)
+    assert "reassignment in progress throttles topic big" in message
+    assert "--execute --additional --throttle" in message
+    assert "--delete-config" not in message
+    assert ("the network and the disks" in message) is other_topic_lags
+
+
 def test_refusal_for_a_growing_lag_suggests_accept_out_of_sync():
     world = World(
         replace(

@@ -324,12 +324,10 @@ class Brokers:
         topics = [topic.name for topic in metadata.topics]
         return self.client.topic_settings(address, topics, names, timeout)
 
-    def leftover_throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
-        reassigned = {topic for topic, _number in self._moved}
-        settled = [topic for topic in topics if topic not in reassigned]
-        if not settled or not self._knows_moves:  # a reassignment needs its throttle
+    def throttles(self, topics: Sequence[str]) -> Mapping[str, Throttle]:
+        if not topics or not self._knows_moves:  # the advice depends on the reassignments
             return {}
-        ask = partial(self._throttles_at, settled)
+        ask = partial(self._throttles_at, topics)
         try:
             return first_response(self.all_addresses(), ask, self.timeout, self.clock)
         except RegistryUnavailable:
@@ -339,8 +337,11 @@ class Brokers:
     def _throttles_at(
         self, topics: Sequence[str], address: Address, timeout: float
     ) -> Mapping[str, Throttle]:
-        throttles = self.client.throttles(address, topics, timeout)
-        return {topic: Throttle(settings, joined(address)) for topic, settings in throttles.items()}
+        reassigned = {topic for topic, _number in self._moved}
+        return {
+            topic: Throttle(settings, joined(address), is_left_over=topic not in reassigned)
+            for topic, settings in self.client.throttles(address, topics, timeout).items()
+        }
 
     def _still_loading(
         self, restarted: Collection[int], answers: Sequence[Metadata], limit: float

@@ -134,7 +134,7 @@ def _report_throttles(roll: Roll, placement: Placement) -> None:
         for topic in placement.topics
         if any(planned.intersection(replicas.assigned) for replicas in topic.partitions)
     ]
-    if text := describe_leftover_throttles(roll.registry, topics):
+    if text := describe_leftover_throttles(roll.registry.throttles(sorted(topics))):
         roll.report.say(f"NOTE: {text}", code="replication-throttled")
 
 

@@ -24,7 +24,10 @@ from kafka_rolling_restart.roll.trouble.failed_disks import (
 )
 from kafka_rolling_restart.roll.trouble.offline import find_offline_partitions
 from kafka_rolling_restart.roll.trouble.stall_messages import STALLED
-from kafka_rolling_restart.roll.trouble.throttles import describe_leftover_throttles
+from kafka_rolling_restart.roll.trouble.throttles import (
+    describe_leftover_throttles,
+    describe_reassignment_throttles,
+)
 from kafka_rolling_restart.roll.verify import open_checks
 from kafka_rolling_restart.roll.waiting.leaders import (
     WITHOUT_ELECTIONS,
@@ -214,11 +217,20 @@ def _find_incidents(roll: Roll, last: Verdict) -> list[Incident]:
     return [*replication.find_denying_brokers(roll), *find_offline_partitions(roll, last)]
 
 
+def _lagging_topics(roll: Roll) -> list[str]:
+    return sorted({partition.topic for partition in roll.watch.under_replicated})
+
+
 def _describe_throttles(roll: Roll) -> str:
-    """Return sentences about leftover throttles on the lagging topics, or ""."""
-    topics = {partition.topic for partition in roll.watch.under_replicated}
-    text = describe_leftover_throttles(roll.registry, topics)
-    return text[:1].upper() + text[1:]
+    """Return sentences about the throttles on the lagging topics, or ""."""
+    throttles = roll.registry.throttles(_lagging_topics(roll))
+    texts = (describe_leftover_throttles(throttles), describe_reassignment_throttles(throttles))
+    return _join(*(text[:1].upper() + text[1:] for text in texts))
+
+
+def _is_all_lag_throttled(roll: Roll) -> bool:
+    topics = _lagging_topics(roll)
+    return bool(topics) and roll.registry.throttles(topics).keys() >= set(topics)
 
 
 def _warn_of_long_catch_up(roll: Roll, catch_up: CatchUp) -> bool:
@@ -228,7 +240,7 @@ def _warn_of_long_catch_up(roll: Roll, catch_up: CatchUp) -> bool:
     if catch_up.estimated_over_s < RELIABLE_ESTIMATE_S:
         return False
     until = "until they do" if roll.pace.window is None else "subject to --until"
-    advice = _describe_throttles(roll) or CHECK_LAG
+    advice = _join("" if _is_all_lag_throttled(roll) else CHECK_LAG, _describe_throttles(roll))
     text = (
         f"at the present rate, replicas need about {roughly(catch_up.left_s)} to catch up. The run "
         f"keeps waiting and holds the lock, {until}. {advice}"
@@ -248,20 +260,19 @@ def _describe_cause(roll: Roll, catch_up: CatchUp, was_cut_short: bool) -> str:
 def _advice_on_lag(roll: Roll, catch_up: CatchUp, was_cut_short: bool) -> str:
     """Return sentences about the lagging replicas after a failed wait, other than those about
     throttles, or "" if nothing is known."""
-    topics = {partition.topic for partition in roll.watch.under_replicated}
     if all(partition.leader is None for partition in roll.watch.under_replicated):
         return ""
-    throttled = roll.registry.leftover_throttles(sorted(topics)).keys()
+    is_throttled = _is_all_lag_throttled(roll)
     advice = ""
     if catch_up.growth and catch_up.description:
-        advice = _join(GROWING_LAG, "" if throttled else CHECK_LAG)
+        advice = _join(GROWING_LAG, "" if is_throttled else CHECK_LAG)
     elif was_cut_short:
         return (
             "Replicas were catching up, but that does not extend the wait after the maintenance "
             "window (--until). Wait until all are in sync before you continue"
         )
-    if topics <= throttled:
-        return advice  # the throttles explain all of the lag, and their removal needs no restart
+    if is_throttled:
+        return advice  # the throttles explain all of the lag, and changing them needs no restart
     return replication.advise_on_outside_isr(roll, advice)
 
 

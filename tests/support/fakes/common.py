@@ -36,7 +36,7 @@ class NoClusterState(StrictAttributes):
     def lag(self, partitions: object) -> Mapping[Any, Any]:
         return {}
 
-    def leftover_throttles(self, topics: object) -> Mapping[str, Any]:
+    def throttles(self, topics: object) -> Mapping[str, Any]:
         return {}
 
     def metadata_versions(self) -> tuple[int, Mapping[int, int]]:

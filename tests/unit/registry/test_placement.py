@@ -273,7 +273,7 @@ def test_a_throttle_is_left_over_if_its_topic_is_not_being_reassigned(
     kafka: FakeCluster, changes: dict[str, Any], expected: dict[str, tuple[str, ...]]
 ) -> None:
     """Both topics have a replication throttle before `changes` is applied. A reassignment needs its
-    throttle, so the tool reports only topics that are known to have no reassignment. In the "no
+    throttle, so it is left over only on a topic that is known to have no reassignment. In the "no
     ACL" case, the tool cannot read any setting of "clicks"."""
     configs = {
         "clicks": {FOLLOWER_THROTTLE: "0:3", LEADER_THROTTLE: "*"},
@@ -284,8 +284,10 @@ def test_a_throttle_is_left_over_if_its_topic_is_not_being_reassigned(
     brokers = BrokersWithFixedSources(kafka)
     assert brokers.state().unknown == ""
 
-    throttles = brokers.leftover_throttles(["clicks", "views", "deleted"])
-    assert {topic: throttle.settings for topic, throttle in throttles.items()} == expected
+    throttles = brokers.throttles(["clicks", "views", "deleted"])
+    left_over = {topic: item.settings for topic, item in throttles.items() if item.is_left_over}
+    assert left_over == expected
+    assert throttles.keys() - left_over.keys() == changes.get("reassignments", {}).keys()
 
 
 def test_placement_lists_the_topics_with_the_cluster_wide_min_isr(kafka: FakeCluster) -> None:
