@@ -20,6 +20,7 @@ LIKELY_NAME = (
     # NOPASSWD is a tag in sudoers, and ssl.client.auth is a setting of Kafka
     rf"(?<!\bno)(?<!ssl[.]client[.])(?:{NAME})"
     r"|(?:api|access|routing|integration|secret)[-_.]?key(?:_base)?|_pwd|oauth2-bearer"
+    r"|[?&](?:sig|(?:x-amz-|x-goog-)?signature)(?==)"  # of a signed URL
     r"|_key(?==[^/~.])"  # unless the value is a path
     r"""|\buser_[\w.@-]{1,64}(?=\s*=\s*\\*['"])"""  # JAAS lists the passwords of PLAIN like this
 )

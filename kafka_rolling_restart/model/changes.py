@@ -9,6 +9,7 @@ from kafka_rolling_restart.model.mounts import LateDisks
 from kafka_rolling_restart.model.traffic import PartitionId
 
 ANY_PARTITION = "directories such as TOPIC-0"  # a `DataLoss.emptied_partition` without a name
+UNKNOWN_VALUE = "..."  # of a line; the recovery marker stores this text
 # The settings that each topic has of its own, or None if they cannot be read.
 TopicSettings = Mapping[str, Mapping[str, str] | None]
 
@@ -82,7 +83,7 @@ class Change:
 @dataclass(frozen=True)
 class LostLine:
     """A line that is gone from the properties file, or a dynamic setting that a start discards. The
-    recovery marker does not keep the harm and the setting of a topic."""
+    recovery marker does not keep the harm, the setting of a topic, or whether it is inherited."""
 
     line: str
     substitute: str = ""
@@ -94,10 +95,17 @@ class LostLine:
     topic_setting: str = ""
     """The setting of a topic that decides whether it loses records, if any topic does."""
     is_dynamic: bool = False
+    is_inherited: bool = False
+    """Whether the file had it only under the previous name of a listener."""
 
     @property
     def name(self) -> str:
         return self.line.partition("=")[0]
+
+    @property
+    def text(self) -> str:
+        """What messages show: the line, or only the name if its value is not known."""
+        return self.line.removesuffix(f"={UNKNOWN_VALUE}")
 
 
 @dataclass(frozen=True)

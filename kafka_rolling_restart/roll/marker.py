@@ -17,7 +17,13 @@ from itertools import product
 from typing import Any
 
 from kafka_rolling_restart.model.broker import Broker, names, parse_node
-from kafka_rolling_restart.model.changes import ANY_PARTITION, DataLoss, LossKind, LostLine
+from kafka_rolling_restart.model.changes import (
+    ANY_PARTITION,
+    UNKNOWN_VALUE,
+    DataLoss,
+    LossKind,
+    LostLine,
+)
 from kafka_rolling_restart.model.mounts import LateDisks
 from kafka_rolling_restart.model.traffic import Stall
 from kafka_rolling_restart.registry.base import Registry
@@ -319,7 +325,9 @@ def _without_topics(loss: DataLoss) -> DataLoss:
 def _minimal(loss: DataLoss) -> DataLoss:
     """Keep only what brokers have in common. A setting's name is enough to check its line."""
     lines = tuple(
-        lost if len(lost.line) <= MAX_SHORT_LINE_CHARS else replace(lost, line=f"{lost.name}=...")
+        lost
+        if len(lost.line) <= MAX_SHORT_LINE_CHARS
+        else replace(lost, line=f"{lost.name}={UNKNOWN_VALUE}")
         for lost in loss.lines
     )
     partition = ANY_PARTITION if loss.kind is LossKind.EMPTY_BROKER else ""

@@ -52,7 +52,7 @@ def describe_override(
     change: Change, dynamic: DynamicSetting, running: RunningSettings, upcoming: NextSettings
 ) -> Change:
     """The command has placeholders, so that it is the same for all brokers. Whether it is safe for
-    the other brokers too is left to ``roll/verify/changes.py``."""
+    the other brokers too is left to ``roll/verify/config_commands.py``."""
     scope = "a cluster-wide dynamic setting" if dynamic.is_cluster_wide else "a dynamic setting"
     note = f"{scope} keeps it at {dynamic.value or '(hidden)'}"
     if dynamic.name != change.name:
@@ -78,8 +78,8 @@ def _is_known_safe(dynamic: DynamicSetting, value: str) -> bool:
     current = (dynamic.value or "").strip()
     if not NUMBER.fullmatch(current) or not NUMBER.fullmatch(value):
         return False
-    if is_thread_count(dynamic.name):
-        return accepts_count(int(current), int(value))
+    if is_thread_count(dynamic.name):  # fewer network threads close their connections at once
+        return int(current) < int(value) and accepts_count(int(current), int(value))
     new = math.inf if value == "-1" and dynamic.name != "message.max.bytes" else int(value)
     return dynamic.name in SAFE_TO_RAISE and 0 <= int(current) < new
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from kafka_rolling_restart.model.changes import (
+    UNKNOWN_VALUE,
     DynamicSetting,
     LostLine,
     RunningSettings,
@@ -29,7 +30,6 @@ from kafka_rolling_restart.rules.settings import (
     CLIENT_AUTH,
     LISTENER_PREFIX,
     MIN_ISR,
-    UNKNOWN_VALUE,
     find_override,
     in_effect,
 )
@@ -73,6 +73,14 @@ class LostSettings:
     def without(self, names: set[str]) -> "LostSettings":
         return replace(self, lines=tuple(lost for lost in self.lines if lost.name not in names))
 
+    def with_authorizer(self, class_name: str) -> "LostSettings":
+        """Fill in the class of a lost authorizer, which a denied request does not show."""
+        line = f"{AUTHORIZER}={class_name}"
+        lines = (
+            replace(lost, line=line) if lost.text == AUTHORIZER else lost for lost in self.lines
+        )
+        return replace(self, lines=tuple(lines))
+
 
 def as_far_as_known(running: RunningSettings | Unreadable | None) -> RunningSettings | None:
     if isinstance(running, Unreadable):
@@ -82,14 +90,20 @@ def as_far_as_known(running: RunningSettings | Unreadable | None) -> RunningSett
 
 def find_lost_protections(running: RunningSettings, upcoming: NextSettings) -> Iterator[LostLine]:
     lookups = (with_dynamic_listeners(lookup, running) for lookup in in_effect(running, upcoming))
-    running = replace(running, static={**running.static, **find_inherited_lines(*lookups)})
+    inherited = find_inherited_lines(*lookups)
+    running = replace(running, static={**running.static, **inherited})
     old, new = in_effect(running, upcoming)
     for name in sorted(running.static.keys() - upcoming.names):
         if LISTENER_PREFIX.sub("", name) not in PROTECTIONS or find_override(name, running):
             continue
         if harm := describe_harm(name, running, upcoming):
             intended = "none" if name.endswith(CLIENT_AUTH) else new(name)
-            yield LostLine(f"{name}={old(name)}", intended=f"{name}={intended}", harm=harm)
+            yield LostLine(
+                f"{name}={old(name)}",
+                intended=f"{name}={intended}",
+                harm=harm,
+                is_inherited=name in inherited,
+            )
 
 
 def find_added_protections(running: RunningSettings, upcoming: NextSettings) -> Iterator[LostLine]:

@@ -3,14 +3,13 @@
 import re
 from collections.abc import Callable
 
-from kafka_rolling_restart.model.changes import DynamicSetting, RunningSettings
+from kafka_rolling_restart.model.changes import UNKNOWN_VALUE, DynamicSetting, RunningSettings
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
 
 AUTHORIZER = "authorizer.class.name"
 CLIENT_AUTH = "ssl.client.auth"
 MIN_ISR = "min.insync.replicas"
 ROLES = "process.roles"
-UNKNOWN_VALUE = "..."
 # Kafka adds the missing one of these by itself.
 NODE_IDS = ("broker.id", "node.id")
 RETENTION_MS = {

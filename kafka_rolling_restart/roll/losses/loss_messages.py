@@ -102,7 +102,7 @@ def _restore(loss: DataLoss) -> str:
 
 
 def _restore_file(loss: DataLoss) -> str:
-    lines = " and ".join(lost.line for lost in loss.lines if not lost.is_dynamic)
+    lines = " and ".join(lost.text for lost in loss.lines if not lost.is_dynamic)
     if loss.is_replaced:
         return f"Restore the whole file{f' {loss.path}' if loss.path else ''}, not only {lines}"
     return f"Restore {lines or 'the lost line'} in {loss.path or 'its properties file'}"

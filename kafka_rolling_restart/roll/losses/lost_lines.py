@@ -104,7 +104,7 @@ def _find_loss(
         if lost.is_dynamic:
             sentences.append(f"{describe_discard([lost], discard.counts)}. With {harm}")
         else:
-            sentences.append(f"`{lost.line}` is gone from its properties file. With {harm}")
+            sentences.append(f"`{lost.text}` is gone from its properties file. With {harm}")
     if not lines:
         return None
     kind = LossKind.of_lines(lines)

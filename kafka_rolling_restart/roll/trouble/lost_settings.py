@@ -40,7 +40,7 @@ MAX_LINES = 5  # in a message
 
 def name_lines(lines: Sequence[LostLine]) -> str:
     named = [
-        f"the dynamic `{lost.line}`" if lost.is_dynamic else f"`{lost.line}`"
+        f"the dynamic `{lost.text}`" if lost.is_dynamic else f"`{lost.text}`"
         for lost in lines[:MAX_LINES]
     ]
     if others := lines[MAX_LINES:]:
@@ -111,7 +111,12 @@ def describe_fixes(node: Broker, lost: LostSettings, path: str = "") -> list[str
             "principals in super.users"
         )
     elif lost.static:
-        lines = " and ".join(item.line for item in lost.static)
+        lines = " and ".join(
+            f"client authentication with the new line {item.text}"
+            if item.is_inherited
+            else item.text
+            for item in lost.static
+        )
         fixes.append(f"Restore {lines} in {path or f'the properties file of {node}'}")
     return fixes
 

@@ -16,7 +16,7 @@ from kafka_rolling_restart.errors import EndedEarly
 from kafka_rolling_restart.hosts.base import Readiness
 from kafka_rolling_restart.incident import Kind, as_sentences, with_summaries
 from kafka_rolling_restart.model.broker import Broker, names
-from kafka_rolling_restart.model.changes import RunningSettings
+from kafka_rolling_restart.model.changes import LostLine, RunningSettings
 from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll.losses.loss_messages import LOSES_DATA
@@ -162,6 +162,7 @@ def _find_before_stop(roll: Roll, node: Broker, upcoming: NextSettings | None) -
     if record := roll.marker.lost_settings.get(node.id):
         running = as_if_intact(running, record.lost)
     lost = find_lost_settings(running, upcoming, find_certain_discard(running, upcoming))
+    lost = _with_authorizer_of_files(roll, lost)
     if running.discarded:  # it probably does not apply the others either, which may not show
         return replace(lost, lines=tuple(line for line in lost.lines if line.harm))
     return lost
@@ -191,6 +192,12 @@ def _authorizers_in_files(roll: Roll) -> set[str]:
     }
 
 
+def _with_authorizer_of_files(roll: Roll, lost: LostSettings) -> LostSettings:
+    """During a migration, the files have different classes, and the wrong one would not start."""
+    classes = _authorizers_in_files(roll) - {""} if AUTHORIZER in lost.names else set()
+    return lost.with_authorizer(classes.pop()) if len(classes) == 1 else lost
+
+
 def _must_keep_authorizer(roll: Roll, controller: Broker) -> bool:
     """Return whether a controller is known to have had the line, or another in the plan has it."""
     return controller.id in roll.marker.lost_settings or any(
@@ -215,12 +222,19 @@ def _describe_refusal(
 def _describe_finding(node: Broker, lost: LostSettings) -> str:
     if not node.is_broker:
         return CONTROLLER_LACKS_AUTHORIZER
-    findings = [
-        f"`{line.line}` is gone from its properties file, so {line.harm}" for line in lost.static
-    ]
+    findings = [_describe_missing_line(line) for line in lost.static]
     if lost.dynamic:
         findings.append(with_harms(describe_discard(lost.dynamic, lost.counts), lost.dynamic))
     return as_sentences(*findings)
+
+
+def _describe_missing_line(lost: LostLine) -> str:
+    if lost.is_inherited:
+        return (
+            "its old listener required client certificates, but the properties file has no "
+            f"`{lost.text}` for the new name, so {lost.harm}"
+        )
+    return f"`{lost.text}` is missing from its properties file, so {lost.harm}"
 
 
 # After the stop
@@ -243,6 +257,7 @@ def check_started_broker(roll: Roll, node: Broker, now: RunningSettings, is_stop
         expected = find_common_authorizer(_known_settings(roll))
         before = replace(before, static={**expected, **before.static})
     lost = find_lost_at_start(before, now, roll.planned_settings.get(node.id))
+    lost = _with_authorizer_of_files(roll, lost)
     if is_stopped:
         _record(roll, node, lost)
     else:

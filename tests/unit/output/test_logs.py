@@ -108,6 +108,7 @@ PGPASSWORD={SECRET} psql kafka
 psql postgresql://ops:{SECRET}@db/kafka
 curl -H 'Authorization: GenieKey {SECRET}' https://api.opsgenie.com/v2/alerts
 curl -H 'Authorization: Token token={SECRET}' https://api
+curl 'https://127.0.0.1/keys?sv=2024&sig={SECRET}'
 curl -H 'DD-API-KEY: {SECRET}' https://api
 AWS_SECRET_ACCESS_KEY={SECRET} aws cloudwatch
 alert --api-key {SECRET}

@@ -340,6 +340,7 @@ def test_overridden_edit_that_would_do_harm_has_no_command(dynamic, old, new, wo
         (UNCLEAN, "false", "true"),
         (IO_THREADS, "8", "17"),
         (IO_THREADS, "8", "3"),
+        ("num.network.threads", "8", "4"),
         (RETENTION_MS, "1000", "2000; echo injected"),
         ("broker.rack", "b", "$(echo injected)"),
     ],

@@ -67,6 +67,8 @@ def test_record_lasts_if_the_broker_has_started_before_the_correction(cluster, l
     assert outcome.status == ExitStatus.REFUSED
     assert [incident.kind for incident in outcome.incidents] == [Kind.DATA_LOSS]
     assert "if it is running" not in outcome.steps[0].text
+    assert "may be LOSING DATA" in outcome.line
+    assert "A dynamic setting may prevent that" in outcome.line
 
 
 def test_line_that_a_pre_stop_task_drops_prevents_the_stop(cluster):
@@ -129,3 +131,13 @@ def test_protection_that_a_command_drops_holds_the_jobs_until_it_is_restored(clu
     world.edit(LINES)
     assert world.run_job().code == "done"
     assert not world.lock.marker
+
+
+def test_step_names_only_the_setting_if_a_config_provider_had_its_value(cluster):
+    world = cluster(LINES | {HOURS: None}, post_stop=UPGRADE)  # the host does not show the value
+    world.on_task_finished = lambda server, _task: world.edit({HOURS: None}, [server.id])
+
+    outcome = world.run_job()
+
+    assert outcome.steps[0].text.startswith(f"Restore {HOURS} in")
+    assert "=..." not in outcome.line

@@ -24,6 +24,7 @@ from tests.support.worlds.file_world import (
     FileWorld,
     world_with_replaced_file,
 )
+from tests.support.worlds.settings_world import SettingsWorld
 from tests.support.worlds.single_restart import raising
 
 
@@ -501,3 +502,15 @@ def test_check_on_the_host_that_works_is_not_repeated_before_the_stop(monkeypatc
 )
 def test_message_says_why_a_file_counts_as_replaced(signs, clause):
     assert describe_replacement(signs, harms={}) == f"The file was REPLACED: {clause}"
+
+
+@pytest.mark.parametrize("query", ["?sig=", "?sv=1&sig=", "?a=1&X-Amz-Signature=", "?Signature="])
+def test_signature_of_an_edited_url_is_masked(query):
+    name = "sasl.oauthbearer.jwks.endpoint.url"
+    world = SettingsWorld({name: f"https://127.0.0.1/old{query}abc123"})
+    world.edit({name: f"https://127.0.0.1/new{query}def456"})
+
+    assert world.run_cli().exit_code == 0
+    assert f"/new{query}***" in world.output
+    assert "abc123" not in world.output
+    assert "def456" not in world.output

@@ -119,3 +119,23 @@ def test_job_finishes_if_it_rolls_back_acls_that_only_some_brokers_have(cluster,
 
     assert world.run_job().code == "done"
     assert not world.lock.marker
+
+
+@pytest.mark.parametrize(
+    ("options", "restored"),
+    [([], f"{AUTHORIZER}=StandardAuthorizer"), (["--broker-ids=1"], AUTHORIZER)],
+)
+@pytest.mark.parametrize("is_open", [False, True])
+def test_step_has_the_class_of_the_authorizer_only_if_a_file_showed_it(
+    cluster, is_open, options, restored
+):
+    world = cluster(LINE, post_stop=UPGRADE)
+    world.has_acl = False
+    world.edit({AUTHORIZER: None}, [1])
+    if is_open:
+        world.restart_by_hand(1)
+
+    world.run_job(*options)
+
+    assert f"Restore {restored} in" in world.output
+    assert "=..." not in world.output

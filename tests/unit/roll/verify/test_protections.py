@@ -240,7 +240,11 @@ def test_renamed_listener_is_refused_until_its_new_name_has_a_line(value):
     world = SettingsWorld(OLD_NAME)
     world.edit(NEW_NAME)
 
-    assert f"Restore {INHERITED}=required in" in world.refusal()
+    refusal = world.refusal()
+
+    assert "its old listener required client certificates" in refusal
+    assert f"the new line {INHERITED}=required in" in refusal
+    assert "is gone" not in refusal
     world.edit({INHERITED: value})
     world.is_quiet = True
     assert world.run_cli().exit_code == 0
@@ -261,7 +265,7 @@ def test_listener_that_a_command_renames_stops_the_roll_until_it_has_the_line():
     world.edit_while_stopped(NEW_NAME)
 
     assert world.run_cli().exit_code == ExitStatus.ENDED_EARLY
-    assert f"Restore {INHERITED}=required in" in assert_paged_for(world, 1).steps[0].text
+    assert f"the new line {INHERITED}=required in" in assert_paged_for(world, 1).steps[0].text
     world.edit({INHERITED: "required"})
     assert world.run_cli().exit_code == 0
 
