@@ -44,8 +44,9 @@ STORE_LOCATIONS = (KEY_STORE, "ssl.truststore.location")
 # Deleting the setting is no remedy: the listener would serve the old store at once.
 MAY_DISCARD = (
     "if the new certificate has another subject or an additional name, the start will DISCARD all "
-    "dynamic settings. Before the roll, point the dynamic setting to the new store. If Kafka "
-    "rejects that, copy the new store over the dynamic one"
+    "dynamic settings. Before the roll, point the dynamic setting to the new store, with its "
+    "passwords. If Kafka rejects that, and both stores have the same passwords, copy the new store "
+    "over the dynamic one"
 )
 MIN_SIMILARITY = 0.85  # of a misspelled name; plugins have names that Kafka does not know
 

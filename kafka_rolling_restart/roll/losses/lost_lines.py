@@ -43,8 +43,8 @@ from kafka_rolling_restart.roll.running_settings import (
 )
 from kafka_rolling_restart.roll.trouble.lost_settings import (
     HIDDEN_FROM_LATER_RUNS,
-    MAY_BE_OVERRIDDEN,
     describe_discard,
+    mention_overrides,
 )
 from kafka_rolling_restart.rules.changes import as_read_at_start
 from kafka_rolling_restart.rules.discards import (
@@ -132,6 +132,7 @@ def _find_loss(
 
 def describe_refusal(
     roll: Roll,
+    node: Broker,
     running: RunningSettings,
     upcoming: NextSettings,
     read_topics: ReadTopics,
@@ -140,7 +141,15 @@ def describe_refusal(
     """Return why a running broker must not be restarted with these settings, or ""."""
     discard = find_certain_discard(running, upcoming)
     loss = _find_loss(roll, running, upcoming, planned, discard, read_topics, is_before_stop=True)
-    return loss_messages.describe_refusal(roll, loss, discard.counts) if loss else ""
+    if loss is None:
+        return ""
+    return loss_messages.describe_refusal(roll, _with_overrides(roll, node, loss), discard.counts)
+
+
+def _with_overrides(roll: Roll, node: Broker, loss: DataLoss) -> DataLoss:
+    return replace(
+        loss, reason=as_sentences(loss.reason, mention_overrides(roll, node, loss.lines))
+    )
 
 
 def find_loss_of_running(roll: Roll, running: RunningSettings, discard: Discard) -> DataLoss | None:
@@ -174,9 +183,11 @@ def require_safe_stop(roll: Roll, node: Broker) -> None:
             _warn_unchecked(roll, node, reason)
         return
     read_topics = partial(read_topic_settings, roll.registry, roll.clock)
-    if refusal := describe_refusal(roll, before, configuration.settings, read_topics, planned):
+    if refusal := describe_refusal(
+        roll, node, before, configuration.settings, read_topics, planned
+    ):
         if not reports_settings(roll, node):
-            refusal = as_sentences(refusal, MAY_BE_OVERRIDDEN, HIDDEN_FROM_LATER_RUNS)
+            refusal = as_sentences(refusal, HIDDEN_FROM_LATER_RUNS)
         raise EndedEarly(f"{node} was not stopped: {refusal}", code=LOSES_DATA)
 
 
@@ -220,9 +231,7 @@ def find_loss_in_file(roll: Roll, node: Broker, file: NextSettings) -> DataLoss 
     if before is None:
         return None
     loss = _find_loss_after_stop(roll, node, before, file, find_certain_discard(before, file))
-    if loss and not reports_settings(roll, node):
-        return replace(loss, reason=as_sentences(loss.reason, MAY_BE_OVERRIDDEN))
-    return loss
+    return _with_overrides(roll, node, loss) if loss else None
 
 
 def find_loss_after_start(

@@ -36,7 +36,11 @@ from kafka_rolling_restart.roll.losses.loss_messages import (
 )
 from kafka_rolling_restart.roll.marker import RecordedLoss, RecoveryMarker
 from kafka_rolling_restart.roll.running_settings import read_topic_settings, request_settings
-from kafka_rolling_restart.roll.trouble.lost_settings import MAY_BE_OVERRIDDEN, name_lines
+from kafka_rolling_restart.roll.trouble.lost_settings import (
+    MAY_BE_OVERRIDDEN,
+    may_be_overridden,
+    name_lines,
+)
 from kafka_rolling_restart.roll.trouble.recorded_fixes import with_recorded_fixes
 from kafka_rolling_restart.rules.discards import is_still_discarded
 from kafka_rolling_restart.rules.hazards import TIERED_STORAGE, find_tiered_topics, is_still_lost
@@ -51,7 +55,7 @@ class _Lasting:
     state: str
     is_losing: bool = False
     needs_restart: bool = False  # only a new process shows that it has read its file
-    is_judged_by_file: bool = False  # the broker does not report its settings
+    is_uncertain: bool = False  # a dynamic setting that cannot be read may apply
 
 
 @dataclass(frozen=True)
@@ -128,7 +132,7 @@ class RecordedLosses:
         if not record.loss.lines:
             return None
         running = request_settings(self.registry, self.clock, node)
-        losing = _Lasting(record, "was started, and is LOSING DATA", is_losing=True)
+        is_uncertain = isinstance(running, Unreadable) and may_be_overridden(record.loss.lines)
         if isinstance(running, Unreadable):
             state = f"may be LOSING DATA, but its settings cannot be read ({running.reason})"
             file = self._read_file(record) if running.is_permanent else None
@@ -136,13 +140,12 @@ class RecordedLosses:
                 return _Lasting(record, state)
             if file.is_edited:
                 state += ", and its properties file has changed since its start"
-                return _Lasting(record, state, needs_restart=True, is_judged_by_file=True)
+                return _Lasting(record, state, needs_restart=True, is_uncertain=is_uncertain)
             running = as_running(file)
-            state = "was started, and may be LOSING DATA"
-            losing = _Lasting(record, state, is_losing=True, is_judged_by_file=True)
         lines = [lost for lost in record.loss.lines if _is_lasting(lost, running)]
         if any(lost.name != TIERED_STORAGE or self._may_have_tiered_topics() for lost in lines):
-            return losing
+            state = f"was started, and {'may be' if is_uncertain else 'is'} LOSING DATA"
+            return _Lasting(record, state, is_losing=True, is_uncertain=is_uncertain)
         return None
 
     def _read_file(self, record: RecordedLoss) -> NextSettings | None:
@@ -159,7 +162,7 @@ class RecordedLosses:
         first, *others = lasting
         summary = f"{first.record.node} {first.state}"
         sentences = [f"{summary}: {_describe(first.record)}"]
-        if first.is_judged_by_file:
+        if first.is_uncertain:
             sentences.append(MAY_BE_OVERRIDDEN)
         if others:
             sentences.append(f"This also affects {names([other.record.node for other in others])}")

@@ -7,17 +7,19 @@ from kafka_rolling_restart.incident import Incident, Instruction, Kind, Place, a
 from kafka_rolling_restart.model.broker import Broker, counted
 from kafka_rolling_restart.model.changes import LostLine, RunningSettings
 from kafka_rolling_restart.roll.roll import Roll
+from kafka_rolling_restart.roll.running_settings import reports_settings
 from kafka_rolling_restart.rules.discards import RejectedCount
+from kafka_rolling_restart.rules.hazards import CLEANUP_POLICY
 from kafka_rolling_restart.rules.protections import LostSettings, find_added_protections
-from kafka_rolling_restart.rules.settings import AUTHORIZER, is_thread_count
+from kafka_rolling_restart.rules.settings import AUTHORIZER, MIN_ISR, RETENTION_MS, is_thread_count
 
 BROKEN = "configuration-broken"
 NOT_RECORDED = "This could not be recorded in the cluster, so disable any automatic retry"
 FIND_CAUSE = (
     'Find the rejected setting in the broker\'s log, on the line after "could not be applied", and '
     "correct that cause on every host, such as a key store whose file is gone. If a dynamic key "
-    "store has another subject or other names than that of the properties file, copy the new store "
-    "over the old one"
+    "store has another subject or other names than that of the properties file, but the same "
+    "passwords, copy the new store over the old one"
 )
 AWAIT_SNAPSHOT = (
     "From Kafka 4.1, if that is a thread count which was changed in steps, let the broker run for "
@@ -51,6 +53,17 @@ def name_lines(lines: Sequence[LostLine]) -> str:
 def with_harms(text: str, lines: Iterable[LostLine]) -> str:
     harms = " and ".join(dict.fromkeys(lost.harm for lost in lines if lost.harm))
     return f"{text}, so {harms}" if harms else text
+
+
+def may_be_overridden(lines: Iterable[LostLine]) -> bool:
+    """Return whether a dynamic setting can make the loss of any of these lines harmless."""
+    return any(lost.name in (*RETENTION_MS, CLEANUP_POLICY, MIN_ISR) for lost in lines)
+
+
+def mention_overrides(roll: Roll, node: Broker, lines: Iterable[LostLine]) -> str:
+    """Return a sentence to follow the harm of these lines if that harm is uncertain, or ""."""
+    is_uncertain = may_be_overridden(lines) and not reports_settings(roll, node)
+    return MAY_BE_OVERRIDDEN if is_uncertain else ""
 
 
 def describe_discard(lines: Sequence[LostLine], counts: Sequence[RejectedCount]) -> str:
@@ -139,7 +152,10 @@ def describe_way_past(roll: Roll, lost: LostSettings) -> str:
 
 
 def describe_way_past_record(roll: Roll, node: Broker, lost: LostSettings) -> str:
-    if not lost.may_be_deleted:
+    host = roll.hosts.get(node.id)
+    file = host.last_configuration.settings if host else None
+    is_still_listed = file is not None and not lost.names.isdisjoint(file.names)
+    if not lost.may_be_deleted or is_still_listed:
         return describe_way_past(roll, lost)
     command = roll.resume([node.id], replace(roll.pace, canary=0, is_attended=True))
     return (

@@ -73,7 +73,7 @@ def with_changes(roll: Roll, ready: Mapping[int, Readiness]) -> dict[int, Readin
             compared = without_lost_overrides(running, host.settings)
             edits = compare(compared, host.settings, is_upgrade=bool(upgrade))
             changes += [with_command(roll, node, change) for change in edits]
-            if refusal := describe_refusal(roll, running, host.settings, read_topics):
+            if refusal := describe_refusal(roll, node, running, host.settings, read_topics):
                 problem = Problem(refusal, code=LOSES_DATA)
                 # the refusal replaces the warning about the next start, which it would repeat
                 host = judged[node.id] if running.discarded else host
@@ -199,7 +199,7 @@ def require_confirmed_changes(roll: Roll, node: Broker) -> None:
             f"{node} was not stopped: the plan that you confirmed did not show "
             f"{listed(unconfirmed)}",
             "Correct the file and whatever has written it. If you intend the change, run the "
-            "resume command, and confirm its plan",
+            "resume command",
             "" if reports_settings(roll, node) else HIDDEN_FROM_LATER_RUNS,
         )
         raise EndedEarly(text, code=CHANGES)
@@ -222,6 +222,8 @@ def report_applied_changes(
     actual = [with_command(roll, node, change) for change in compare(before, read)]
     record = roll.record(node)
     expected = list(record.changes)
+    # `compare` leaves out a line whose value a dynamic setting has been given since the plan.
+    actual += [change for change in expected if after.static.get(change.name) == change.new]
     if not record.were_settings_compared:  # the plan could not show them, so only a risk is news
         known = {change.name for change in expected}
         expected += [

@@ -34,6 +34,7 @@ from kafka_rolling_restart.roll.trouble.lost_settings import (
     describe_fixes,
     describe_way_past,
     describe_way_past_record,
+    mention_overrides,
     name_lines,
     protection_incident,
     why_discarded,
@@ -184,12 +185,15 @@ def _known_settings(roll: Roll) -> list[RunningSettings]:
 
 
 def _authorizers_in_files(roll: Roll) -> set[str]:
-    """Return the values of that line in the planned brokers' files. "" switches ACLs off."""
-    return {
-        file.values[AUTHORIZER].strip()
-        for node_id, file in roll.planned_settings.items()
-        if roll.brokers[node_id].is_broker and AUTHORIZER in file.values
-    }
+    """Return the values of that line in the planned brokers' files, before and after their tasks.
+    "" switches ACLs off."""
+    files = [
+        file
+        for node_id, planned in roll.planned_settings.items()
+        if roll.brokers[node_id].is_broker
+        for file in (planned, roll.hosts[node_id].last_configuration.settings)
+    ]
+    return {file.values[AUTHORIZER].strip() for file in files if file and AUTHORIZER in file.values}
 
 
 def _with_authorizer_of_files(roll: Roll, lost: LostSettings) -> LostSettings:
@@ -215,7 +219,9 @@ def _describe_refusal(
     if not node.is_broker and not upcoming.is_edited and not _must_keep_authorizer(roll, node):
         return ""  # the controllers may never have had an authorizer
     fixes = describe_fixes(node, lost, upcoming.path) if node.is_broker else []
-    finding = _describe_finding(node, lost)
+    finding = as_sentences(
+        _describe_finding(node, lost), mention_overrides(roll, node, lost.static)
+    )
     return as_sentences(finding, *fixes, correct_before_run(roll), describe_way_past(roll, lost))
 
 

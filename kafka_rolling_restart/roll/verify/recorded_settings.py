@@ -24,6 +24,7 @@ from kafka_rolling_restart.roll.running_settings import request_settings
 from kafka_rolling_restart.roll.trouble.lost_settings import (
     BROKEN,
     describe_way_past_record,
+    mention_overrides,
     name_lines,
     protection_incident,
     with_harms,
@@ -155,7 +156,8 @@ def _require_pending(roll: Roll) -> None:
         return
     record = (unrepaired or holding)[0]
     evidence = as_sentences(
-        _describe(record),
+        "" if unrepaired else _describe(record),  # this run may have made that record
+        mention_overrides(roll, record.node, record.lost.static),
         "No other node is stopped until it is seen to be repaired",
         "" if roll.touched else "No broker was touched",
         describe_way_past_record(roll, record.node, record.lost),

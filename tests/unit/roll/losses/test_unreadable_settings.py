@@ -11,6 +11,7 @@ from tests.support.worlds.settings_world import AUTHORIZER, SettingsWorld
 HOURS = "log.retention.hours"
 MIN_ISR = "min.insync.replicas"
 LINES = {HOURS: "720", MIN_ISR: "2", AUTHORIZER: "StandardAuthorizer"}
+MAY_PREVENT = "A dynamic setting may prevent that"
 LATER_RUN = "A LATER RUN CANNOT SEE THIS"
 
 
@@ -40,7 +41,7 @@ def test_broker_is_left_stopped_if_a_command_drops_its_retention(cluster):
 
     assert not was_restarted(world.servers[0])
     assert f"Restore {HOURS}=720 in" in world.outcome.steps[0].text
-    assert "A dynamic setting may prevent that" in world.outcome.line
+    assert MAY_PREVENT in world.outcome.line
 
 
 @pytest.mark.parametrize("options", [[], ["--broker-ids=2"]])
@@ -68,7 +69,7 @@ def test_record_lasts_if_the_broker_has_started_before_the_correction(cluster, l
     assert [incident.kind for incident in outcome.incidents] == [Kind.DATA_LOSS]
     assert "if it is running" not in outcome.steps[0].text
     assert "may be LOSING DATA" in outcome.line
-    assert "A dynamic setting may prevent that" in outcome.line
+    assert MAY_PREVENT in outcome.line
 
 
 def test_line_that_a_pre_stop_task_drops_prevents_the_stop(cluster):
@@ -103,6 +104,7 @@ def test_line_that_another_process_drops_during_the_run_prevents_the_stop(cluste
 
     assert outcome.status == ExitStatus.ENDED_EARLY
     assert f"Restore {name}={LINES[name]} in" in outcome.line
+    assert (MAY_PREVENT in outcome.line) is (name != AUTHORIZER)
     assert world.stopped_ids == [1]
     world.after_plan = lambda: None
     is_seen_later = world.run_job("--broker-ids=2").code != "done"
@@ -126,6 +128,8 @@ def test_protection_that_a_command_drops_holds_the_jobs_until_it_is_restored(clu
 
     assert [outcome.status for outcome in outcomes] == [ExitStatus.ENDED_EARLY, ExitStatus.REFUSED]
     assert [incident.kind for incident in outcomes[0].incidents] == [Kind.UNPROTECTED]
+    assert (MAY_PREVENT in outcomes[0].line) is (name == MIN_ISR)
+    assert "earlier run" not in outcomes[0].line
     assert world.running_without(name) == [1]
     world.edit_while_stopped({})
     world.edit(LINES)
@@ -141,3 +145,15 @@ def test_step_names_only_the_setting_if_a_config_provider_had_its_value(cluster)
 
     assert outcome.steps[0].text.startswith(f"Restore {HOURS} in")
     assert "=..." not in outcome.line
+
+
+def test_loss_of_a_line_that_cannot_be_dynamic_is_certain(cluster):
+    world = cluster(LINES | {"log.dirs": "/data"}, post_stop=UPGRADE)
+    world.edit_while_stopped({"log.dirs": None})
+    first = world.run_job()
+    world.restart_by_hand(1)
+
+    later = world.run_job()
+
+    assert "is LOSING DATA" in later.line
+    assert MAY_PREVENT not in first.line + later.line

@@ -50,3 +50,16 @@ def test_resumed_roll_shows_that_change_and_finishes():
 )
 def test_other_rolls_finish(before_plan, after_plan, options):
     assert run_with_edits(before_plan, after_plan, **options).outcome.code == "done"
+
+
+def test_new_key_store_is_applied_if_the_dynamic_setting_follows_it_at_the_prompt():
+    name = "listener.name.plaintext.ssl.keystore.location"
+    world = SettingsWorld({name: "/old.pem"})
+    world.is_confirmed = True
+    world.dynamic = {name: "/reloaded.pem"}
+    world.edit({name: "/new.pem"})
+    world.after_plan = lambda: world.dynamic.update({name: "/new.pem"})
+
+    assert world.run_cli().exit_code == 0
+    assert world.output.count("will DISCARD") == 1
+    assert "not applied" not in world.output

@@ -186,8 +186,11 @@ def test_printed_command_ends_the_record_of_a_setting_that_may_have_been_deleted
     assert world.run_job().code == "done"
 
 
-def test_discard_that_another_setting_shows_is_not_called_a_deletion(cluster):
-    world = discarded(cluster, KEY_STORE | MAX_BYTES)
+@pytest.mark.parametrize(
+    ("others", "lines"), [(MAX_BYTES, {}), ({}, dict.fromkeys(KEY_STORE, "/old.pem"))]
+)
+def test_discard_that_a_listed_setting_shows_is_not_called_a_deletion(cluster, others, lines):
+    world = discarded(cluster, KEY_STORE | others, lines=lines)
 
     assert "deleted" not in world.outcome.line
 

@@ -121,6 +121,17 @@ def test_job_finishes_if_it_rolls_back_acls_that_only_some_brokers_have(cluster,
     assert not world.lock.marker
 
 
+def test_job_finishes_if_its_command_rolls_back_those_acls(cluster):
+    world = cluster({}, post_stop=UPGRADE)
+    world.edit(LINE, [1, 2])
+    world.restart_by_hand(1, 2)
+    world.on_task_finished = lambda server, _task: world.edit(
+        {AUTHORIZER: ""}, {server.id} & {1, 2}
+    )
+
+    assert world.run_job().code == "done"
+
+
 @pytest.mark.parametrize(
     ("options", "restored"),
     [([], f"{AUTHORIZER}=StandardAuthorizer"), (["--broker-ids=1"], AUTHORIZER)],
