@@ -108,7 +108,8 @@ def test_throttle_of_a_reassignment_is_named_and_raising_it_lets_the_roll_finish
         f"--reassignment-json-file {file}"
     )
     with BusyTopic(lab, "moving", has_throttle=False) as topic:
-        topic.write(15_000)
+        for _ in range(150):  # 150 MB, so that the reassignment outlasts the run
+            topic.write(100)
         with steady_writes(topic, rate=320_000):
             run_kafka_tool(lab, f"{reassign} --execute --throttle 450000")
 

@@ -55,12 +55,13 @@ def with_harms(text: str, lines: Iterable[LostLine]) -> str:
     return f"{text}, so {harms}" if harms else text
 
 
-def may_be_overridden(lines: Iterable[LostLine]) -> bool:
-    """Return whether a dynamic setting can make the loss of any of these lines harmless."""
-    return any(lost.name in (*RETENTION_MS, CLEANUP_POLICY, MIN_ISR) for lost in lines)
+def may_be_overridden(lines: Sequence[LostLine]) -> bool:
+    """Return whether dynamic settings can make the loss of all these lines harmless."""
+    names = {lost.name for lost in lines}
+    return bool(names) and names <= {*RETENTION_MS, CLEANUP_POLICY, MIN_ISR}
 
 
-def mention_overrides(roll: Roll, node: Broker, lines: Iterable[LostLine]) -> str:
+def mention_overrides(roll: Roll, node: Broker, lines: Sequence[LostLine]) -> str:
     """Return a sentence to follow the harm of these lines if that harm is uncertain, or ""."""
     is_uncertain = may_be_overridden(lines) and not reports_settings(roll, node)
     return MAY_BE_OVERRIDDEN if is_uncertain else ""

@@ -149,7 +149,7 @@ def test_step_names_only_the_setting_if_a_config_provider_had_its_value(cluster)
 
 def test_loss_of_a_line_that_cannot_be_dynamic_is_certain(cluster):
     world = cluster(LINES | {"log.dirs": "/data"}, post_stop=UPGRADE)
-    world.edit_while_stopped({"log.dirs": None})
+    world.edit_while_stopped({"log.dirs": None, HOURS: None})
     first = world.run_job()
     world.restart_by_hand(1)
 
