@@ -295,9 +295,12 @@ def test_store_overridden_by_a_dynamic_setting_is_unchecked(
     assert bool(verdict.unchecked) is not is_checked
 
 
-def test_note_about_an_overridden_store_names_the_one_in_use(ca: CertificateAuthority) -> None:
+@pytest.mark.parametrize("store", ["keystore", "truststore"])
+def test_note_about_an_overridden_store_names_the_one_in_use(
+    ca: CertificateAuthority, store: str
+) -> None:
     tls = node_with_certificate(issue_chain(ca))
-    in_effect = without_overridden(tls, {"listener.name.a.ssl.keystore.location": "/other"})
+    in_effect = without_overridden(tls, {f"listener.name.a.ssl.{store}.location": "/other"})
 
     (note,) = judge_node(in_effect).unchecked
 
