@@ -98,7 +98,8 @@ def test_leftover_throttle_is_reported_with_the_command_that_removes_it(
 
 
 def test_throttle_of_a_reassignment_is_named_and_raising_it_lets_the_roll_finish(boot, tmp_path):
-    """The new replica on broker 4 uses up the leader's rate, so the follower never catches up."""
+    """The writes exceed the throttle. With slower ones, the follower stays behind only in the runs
+    in which the new replica on broker 4 gets most of the leader's rate."""
     lab = boot(KraftLab, version="4.1", brokers=4, controllers=1)
     file = tmp_path / "reassignment.json"
     move = {"topic": "moving", "partition": 0, "replicas": [LEADER, 2, FOLLOWER, 4]}
@@ -108,9 +109,8 @@ def test_throttle_of_a_reassignment_is_named_and_raising_it_lets_the_roll_finish
         f"--reassignment-json-file {file}"
     )
     with BusyTopic(lab, "moving", has_throttle=False) as topic:
-        for _ in range(150):  # 150 MB, so that the reassignment outlasts the run
-            topic.write(100)
-        with steady_writes(topic, rate=320_000):
+        topic.write(2000)  # 20 MB, which the new replica cannot copy in one burst
+        with steady_writes(topic, rate=1_000_000):
             run_kafka_tool(lab, f"{reassign} --execute --throttle 450000")
 
             options = f"{AS_JSON} --broker-ids {FOLLOWER},2 --unhealthy-time-limit 60"
