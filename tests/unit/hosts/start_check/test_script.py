@@ -143,7 +143,12 @@ def test_login_that_cannot_switch_user_runs_only_root_owned_programs() -> None:
         def check_as_other_user(libs_mode: int) -> str:
             (directory / "libs").chmod(libs_mode)
             return subprocess.run(
-                ["sh", "-s"], input=script, capture_output=True, text=True, user=OTHER_USER_ID
+                ["sh", "-s"],
+                input=script,
+                capture_output=True,
+                text=True,
+                user=OTHER_USER_ID,
+                cwd="/",  # that user may have no access to the checkout
             ).stdout
 
         safe_output = check_as_other_user(libs_mode=0o755)
