@@ -148,9 +148,8 @@ class BeforeStop:
 
 def partitions_in_metrics(read: ClusterRead) -> list[Reason]:
     """Return the under-replicated and offline partitions that the metrics count."""
-    ignored = len(read.state.ignored) if read.state else 0
     reasons = []
-    for reason in judge_partitions(read.readings, ignored):
+    for reason in judge_partitions(read.readings, read.state):
         is_transient = read.is_count_in_grace and reason.code == UNDER_REPLICATED
         reasons.append(replace(reason, is_transient=is_transient))
     return reasons

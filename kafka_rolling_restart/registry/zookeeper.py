@@ -50,6 +50,7 @@ from kafka_rolling_restart.text import quoted, shorten
 LOG = logging.getLogger(__name__)
 IDS = "/brokers/ids"
 TOPICS = "/brokers/topics"
+DELETIONS = "/admin/delete_topics"
 LOGIN_S = 60.0  # with --over-ssh, how long SSH may take to log in to the brokers' hosts
 PROTOCOL_2_7 = 5  # the version of a registration with inter.broker.protocol.version 2.7 or later
 NEEDS_KAFKA = (
@@ -287,6 +288,8 @@ class ZooKeeper:
     ) -> ClusterState | None:
         state = self._kafka.state(restarted, timeout) if self._speaks_kafka else None
         try:
+            # This is sent first, so that it needs no round trip of its own.
+            deletions = self._connection.client.get_children_async(DELETIONS) if state else None
             controller = self._controller(timeout=3.0)  # the registrations were read just before
             if _is_kraft_controller(controller):
                 if state is None:
@@ -300,6 +303,8 @@ class ZooKeeper:
             if leader is not None and leader not in self._kafka.addresses:
                 self._registrations([leader], 3.0)  # it was started since the run began
             if state is not None:
+                if not state.unknown:
+                    state = replace(state, awaiting_deletion=self._count_partitions(deletions))
                 return self._with_controller(state, leader)
             if new := [name for name in self._connection.children(IDS) if name not in self._known]:
                 text = (
@@ -312,6 +317,22 @@ class ZooKeeper:
             LOG.debug("the controller is unknown", exc_info=True)
             return ClusterState(asked_at=0.0, answered_at=0.0, unknown=reason_of(error))
         return None
+
+    def _count_partitions(self, deletions: Any) -> int:
+        """Return how many partitions the topics in this pending listing of `DELETIONS` have, or 0
+        if they cannot be read."""
+        count = 0
+        try:
+            names = self._connection.ask(deletions, 3.0, DELETIONS)
+            asked = [self._connection.client.get_async(f"{TOPICS}/{name}") for name in names]
+            for answer in asked:
+                with suppress(NoNodeError):  # its deletion has just finished
+                    data, _stat = self._connection.ask(answer, 3.0, TOPICS)
+                    count += len(json.loads(data)["partitions"])
+        except Exception:  # whatever it was, the metrics then apply as they are
+            LOG.debug("cannot read the topics that are being deleted", exc_info=True)
+            return 0
+        return count
 
     def _with_controller(self, state: ClusterState, leader: int | None) -> ClusterState:
         if leader is None:

@@ -45,8 +45,7 @@ def judge(
     reasons = _not_members(expected, members)
     for broker_id, observation in observations.items():
         reasons += why_unreliable(broker_id, observation, allow_cached)
-    ignored = len(state.ignored) if state else 0
-    for reason in judge_partitions(usable, ignored):
+    for reason in judge_partitions(usable, state):
         if is_count_in_grace and reason.code == UNDER_REPLICATED:
             continue
         reasons.append(reason)
@@ -101,9 +100,12 @@ def find_absent(broker_list: Sequence[str], members: Sequence[Broker]) -> list[s
     return [entry for entry in broker_list if entry.rpartition(":")[0].strip("[]") not in hosts]
 
 
-def judge_partitions(readings: Mapping[int, MetricsReading], ignored: int = 0) -> Iterator[Reason]:
-    """Yield what is wrong with partitions according to the metrics. ``ignored`` is how many may be
-    out of sync."""
+def judge_partitions(
+    readings: Mapping[int, MetricsReading], state: ClusterState | None
+) -> Iterator[Reason]:
+    """Yield what is wrong with partitions according to the metrics. As many may be out of sync as
+    the ``state`` ignores."""
+    ignored = len(state.ignored) if state else 0
     known = {node_id: reading.metrics for node_id, reading in readings.items() if reading.metrics}
     behind = {node_id: metrics.under_replicated or 0 for node_id, metrics in known.items()}
     total = sum(behind.values())
@@ -111,10 +113,30 @@ def judge_partitions(readings: Mapping[int, MetricsReading], ignored: int = 0) -
         led = [f"{count} led by broker {node_id}" for node_id, count in behind.items() if count]
         text = f"{counted(total, 'under-replicated partition')} ({some(', ', led, 'brokers')})"
         yield Reason("under-replicated", text, code="under-replicated")
-    offline = max((metrics.offline_partitions or 0 for metrics in known.values()), default=0)
+    offline = count_offline_in_metrics(readings, state) or 0
     if offline > ignored:
         text = counted(offline, "offline partition")
         yield Reason("offline", text, code="offline-partitions")
+
+
+def count_offline_in_metrics(
+    readings: Mapping[int, MetricsReading], state: ClusterState | None
+) -> int | None:
+    """Return the number of offline partitions in the metrics, or None if none of them has it.
+
+    With ZooKeeper, a topic with a replica on a removed broker is never fully deleted, and the next
+    controller counts its partitions as offline (KAFKA-8366), so they are subtracted. That may hide
+    other partitions here, but the ``state`` then lists those.
+    """
+    counts = [
+        reading.metrics.offline_partitions
+        for reading in readings.values()
+        if reading.metrics and reading.metrics.offline_partitions is not None
+    ]
+    if not counts:
+        return None
+    awaiting_deletion = state.awaiting_deletion if state else 0
+    return max(max(counts) - awaiting_deletion, 0)
 
 
 def _active_controllers(

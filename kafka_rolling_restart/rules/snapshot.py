@@ -6,6 +6,7 @@ from kafka_rolling_restart.model.broker import UNKNOWN_CONTROLLER, MetricsReadin
 from kafka_rolling_restart.model.cluster_state import ClusterState
 from kafka_rolling_restart.model.membership import Membership
 from kafka_rolling_restart.model.verdict import Snapshot
+from kafka_rolling_restart.rules.health import count_offline_in_metrics
 
 
 def take_snapshot(
@@ -54,9 +55,7 @@ def count_under_replicated(
 def _count_offline(
     readings: Mapping[int, MetricsReading], state: ClusterState | None
 ) -> int | None:
-    counts = [
-        reading.metrics.offline_partitions for reading in readings.values() if reading.metrics
-    ]
+    counts = [count_offline_in_metrics(readings, state)]
     if state is not None and not state.unknown:
         accepted = [partition for partition in state.ignored if partition.leader is None]
         counts.append(len(state.offline) + len(accepted))

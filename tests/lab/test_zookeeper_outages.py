@@ -12,8 +12,9 @@ from tests.support.clusters.reports import AS_JSON, report_in, report_of
 from tests.support.fakes.sockets import Relay, listening
 
 from .base import TOPIC
-from .broker import KAFKA_PORT
+from .broker import KAFKA_PORT, OFFLINE_PARTITIONS
 from .command import ExitCode, run_printed_command
+from .daemon import wait_for
 from .host_scripts.process import LAUNCH_SCRIPT
 from .jars import fetch_jars
 from .lab import Lab
@@ -85,6 +86,46 @@ def test_canary_stop_and_sound_roll_page_nobody(lab, pager):
 
     pager.run_job(lab, QUICK, 0)
     pager.assert_silent()
+
+
+def leave_deletion_stuck(lab):
+    """Remove broker 4, and delete a topic that still has replicas there. The next controller then
+    counts the topic's two partitions as offline."""
+    removed = lab.hosts[3]
+    with lab.admin() as admin:
+        admin.delete_topics([TOPIC])
+        topics = {
+            "stuck": {"assignments": {0: [2, 3, 4], 1: [3, 4, 2]}},
+            "kept": {"assignments": {0: [1, 2, 3]}},
+        }
+        admin.create_topics(topics, wait_for_metadata=True)
+    removed.stop()
+    wait_for("broker 4 to leave", lambda: lab.registered() == [1, 2, 3], 60)
+    lab.client.create("/admin/delete_topics/stuck")
+    time.sleep(3)  # let the controller delete the other replicas
+    lab.client.delete("/controller")
+
+    def counts_as_offline():
+        return 2 in [host.metric(OFFLINE_PARTITIONS) for host in lab.hosts[:3]]
+
+    wait_for("the new controller's count", counts_as_offline, 60)
+
+
+def test_roll_finishes_in_silence_although_a_deletion_is_stuck(boot):
+    lab = boot(Lab, brokers=4)
+    leave_deletion_stuck(lab)
+    pids = {host.id: host.pid for host in lab.hosts[:3]}
+    connection = f"--zookeeper {lab.zookeeper}"
+
+    health = lab.run(*connection.split(), "--health", "--json")
+    print(health.output)
+    rolled = run(lab, f"{connection} --quiet --unhealthy-time-limit 40")
+
+    assert health.exit_code == 0
+    assert json.loads(health.stdout)["partitions"]["offline"] == 0
+    assert rolled.output == ""
+    assert all(host.pid != pids[host.id] for host in lab.hosts[:3])
+    assert lab.client.get_children("/admin/delete_topics") == ["stuck"]
 
 
 class AclLab(Lab):

@@ -111,11 +111,12 @@ class Proxy(StrictAttributes):
                 is_leader = partition.isr(in_sync)[:1] == (server.id,)
                 if is_leader:
                     under_replicated += 1
+        is_controller = world.controller is server
         return Metrics(
             state,
             under_replicated,
-            offline_partitions=0,
-            active_controllers=1 if world.controller is server else 0,
+            offline_partitions=world.ensemble.stuck_partitions if is_controller else 0,
+            active_controllers=1 if is_controller else 0,
         )
 
 

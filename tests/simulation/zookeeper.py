@@ -55,6 +55,7 @@ class Ensemble(StrictAttributes):
         self._sequence = 0
         self.session = 1  # the id of the tool's session
         self.round_trip = round_trip
+        self.stuck_partitions = 0  # of the topics that cannot be deleted
 
     @property
     def silent_s(self) -> float:
@@ -75,6 +76,15 @@ class Ensemble(StrictAttributes):
     def let_another_run_lock(self) -> None:
         holder = json.dumps({"user": "bob", "host": "elsewhere"}).encode()
         self.create(f"{LOCK}/other__lock__", holder, owner=-1, sequence=True)
+
+    def leave_deletion_stuck(self, topic: str, partitions: int) -> None:
+        """Delete a topic that has replicas on a removed broker. The brokers no longer list it, but
+        the controller counts its partitions as offline."""
+        replicas = {str(number): [1, 99] for number in range(partitions)}
+        assignment = {"partitions": replicas, "adding_replicas": {}, "removing_replicas": {}}
+        self.create(f"/brokers/topics/{topic}", json.dumps({**assignment, "version": 3}).encode())
+        self.create(f"/admin/delete_topics/{topic}")
+        self.stuck_partitions += partitions
 
     def get(self, path: str) -> tuple[bytes, Any]:
         if path.startswith(f"{IDS}/"):

@@ -50,6 +50,8 @@ class FakeEnsemble(StrictAttributes):
     def children(self, path: str) -> list[str]:
         return [znode.rpartition("/")[2] for znode in self.nodes if znode.startswith(path)]
 
+    get_children_async = children
+
 
 class ZooKeeperHarness(StrictAttributes):
     """A ZooKeeper registry that has already contacted its brokers once over the Kafka protocol."""

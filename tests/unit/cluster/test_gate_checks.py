@@ -107,6 +107,20 @@ def test_partitions_in_metrics_hold_the_stop_even_during_their_grace(state, grac
     }
 
 
+def test_partitions_of_a_stuck_deletion_do_not_hold_the_stop():
+    """The metrics are read before this stop, because they are within their grace."""
+    cluster = Cluster(isr_grace=60)
+    cluster.state = replace(IN_SYNC, awaiting_deletion=2)
+    cluster.watch.check()
+    metrics = replace(HEALTHY_METRICS, under_replicated=1, offline_partitions=2)
+    cluster.sources[2].reading = replace(HEALTHY_READING, metrics=metrics)
+    cluster.watch.check()
+
+    reasons = check_cluster(cluster.probe()).reasons
+
+    assert [reason.code for reason in reasons] == ["under-replicated"]
+
+
 def test_broker_that_leaves_while_metrics_are_read_holds_the_stop():
     cluster = Cluster()
     cluster.state = None  # so the check reads the metrics
