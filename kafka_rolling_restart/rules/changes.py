@@ -33,6 +33,7 @@ from kafka_rolling_restart.rules.settings import (
     ROLES,
     find_override,
     in_effect,
+    is_same_path,
 )
 
 HIDDEN = "(hidden)"
@@ -43,10 +44,10 @@ STORE_LOCATIONS = (KEY_STORE, "ssl.truststore.location")
 # A KRaft broker validates a dynamic key store at its start, as an update of the one in its file.
 # Deleting the setting is no remedy: the listener would serve the old store at once.
 MAY_DISCARD = (
-    "if the new certificate has another subject or an additional name, the start will DISCARD all "
-    "dynamic settings. Before the roll, point the dynamic setting to the new store, with its "
-    "passwords. If Kafka rejects that, and both stores have the same passwords, copy the new store "
-    "over the dynamic one"
+    "the start may DISCARD all dynamic settings if the new store has another subject, CA, password "
+    "or number of entries, or an additional name. Before the roll, point the dynamic setting to "
+    "the new store, with its passwords. If Kafka rejects that, and both stores have the same "
+    "passwords, copy the new store over the dynamic one"
 )
 MIN_SIMILARITY = 0.85  # of a misspelled name; plugins have names that Kafka does not know
 
@@ -151,7 +152,7 @@ def _with_dynamic_stores(
     in_use = {
         listener: running.dynamic[name] or HIDDEN
         for listener, name in own_names.items()
-        if name in running.dynamic and running.dynamic[name] != change.new
+        if name in running.dynamic and not is_same_path(running.dynamic[name] or "", change.new)
     }
     if not in_use:
         return change
@@ -183,6 +184,8 @@ def _type(name: str, upcoming: NextSettings) -> str:
 
 def is_same_value(name: str, first: str, second: str, upcoming: NextSettings) -> bool:
     """Return whether these are two ways of writing one value of a setting."""
+    if LISTENER_PREFIX.sub("", name) in STORE_LOCATIONS:
+        return is_same_path(first.strip(), second.strip())
     type_name = _type(name, upcoming)
 
     def normalised(value: str) -> object:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable
+from pathlib import PurePosixPath
 
 from kafka_rolling_restart.model.changes import UNKNOWN_VALUE, DynamicSetting, RunningSettings
 from kafka_rolling_restart.model.next_settings import Definition, NextSettings
@@ -52,6 +53,11 @@ def synonyms_of(name: str) -> tuple[str, ...]:
 
 def is_thread_count(name: str) -> bool:
     return LISTENER_PREFIX.sub("", name) in THREAD_COUNTS
+
+
+def is_same_path(first: str, second: str) -> bool:
+    """Operators put "/./" into the location of a store to make Kafka reload it."""
+    return PurePosixPath(first) == PurePosixPath(second)
 
 
 def accepts_count(current: int, dynamic: int) -> bool:

@@ -33,9 +33,9 @@ class TlsLab(Lab):
         return super()._settings_of(node, mode) | settings
 
 
-def issue(lab, file_name, *more_names, subject="broker-1"):
+def issue(lab, file_name, *more_names, subject="broker-1", days=365):
     host = lab.hosts[0]
-    store = lab.authority.issue(subject, host.address, *more_names)
+    store = lab.authority.issue(subject, host.address, *more_names, days=days)
     return Path(shutil.copy(store, host.directory / file_name))
 
 
@@ -76,6 +76,22 @@ def test_deleted_store_is_refused_until_the_file_names_the_dynamic_one(boot, ver
     edit(lab.hosts[:1], str(old), str(new))
     assert run(lab, QUIET_JOB).output == ""
     assert serves(lab, new)
+
+
+def test_expired_certificate_is_refused_if_the_dynamic_settings_name_the_same_store(boot):
+    lab = boot(KraftLab, version="3.9", controllers=1)
+    store = start_with_store(lab, GENERAL)
+    reloaded = {
+        OWN: f"{store.parent}/./{store.name}",
+        "listener.name.sasl_ssl.ssl.keystore.type": "PEM",
+    }
+    set_dynamic(lab, reloaded, broker_id=1)
+    assert run(lab, QUIET_JOB).output == ""
+    issue(lab, store.name, days=-1)
+
+    refused = run(lab, QUIET_JOB, ExitCode.REFUSED)
+
+    assert "[certificate-not-valid]" in refused.stderr
 
 
 def test_deleted_store_does_no_harm_with_zookeeper(boot):
@@ -140,3 +156,11 @@ def test_new_store_is_highlighted_and_each_advice_lets_the_roll_finish(boot, ver
     follow_restart_steps(lab, report, copy)
     assert "has been resolved" in run(lab, JOB).output
     assert serves(lab, unnoticed)
+
+    # After a discard, Kafka also accepts a dynamic store with another subject.
+    last = issue(lab, "last.pem", subject="last")
+    edit(lab.hosts[:1], str(unnoticed), str(last))
+    report = report_of(run(lab, JOB, ExitCode.ENDED_EARLY))
+    follow_restart_steps(lab, report, {"point the dynamic setting": lambda: reload(lab, last)})
+    assert "has been resolved" in run(lab, JOB).output
+    assert serves(lab, last)

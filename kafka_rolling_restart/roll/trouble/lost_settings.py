@@ -17,9 +17,11 @@ BROKEN = "configuration-broken"
 NOT_RECORDED = "This could not be recorded in the cluster, so disable any automatic retry"
 FIND_CAUSE = (
     'Find the rejected setting in the broker\'s log, on the line after "could not be applied", and '
-    "correct that cause on every host, such as a key store whose file is gone. If a dynamic key "
-    "store has another subject or other names than that of the properties file, but the same "
-    "passwords, copy the new store over the old one"
+    "correct that cause on every host, such as a key store whose file is gone. Kafka may also "
+    "reject a dynamic key store that differs from that of the properties file in its subject, "
+    "names, CA, password or number of entries. If both have the same passwords, copy the new store "
+    "over the old one. Otherwise, once the broker is running, point the dynamic setting to the new "
+    "store, with its passwords: Kafka accepts that after the discard"
 )
 AWAIT_SNAPSHOT = (
     "From Kafka 4.1, if that is a thread count which was changed in steps, let the broker run for "

@@ -273,11 +273,22 @@ def test_voter_that_a_task_leaves_without_its_address_is_invalid(ca):
     assert not find_newly_invalid(voter(wildcard), voter(faulty, advertised_host=""))
 
 
+PASSWORDS_AND_TYPE = {
+    "listener.name.a.ssl.key.password": None,
+    "listener.name.a.ssl.keystore.password": None,
+    "listener.name.a.ssl.keystore.type": "PKCS12",
+}
+
+
 @pytest.mark.parametrize(
     ("dynamic_settings", "is_checked"),
     [
         ({"listener.name.a.ssl.keystore.location": "/other"}, False),
-        ({"listener.name.a.ssl.key.password": None}, False),
+        ({"listener.name.a.ssl.keystore.key": None}, False),
+        ({"listener.name.a.ssl.keystore.location": "/other", **PASSWORDS_AND_TYPE}, False),
+        ({"listener.name.a.ssl.keystore.location": "/keys", **PASSWORDS_AND_TYPE}, True),
+        ({"listener.name.a.ssl.key.password": None}, True),
+        ({"listener.name.a.ssl.keystore.location": "/./keys"}, True),
         ({"listener.name.a.ssl.keystore.location": "/keys"}, True),
         ({"listener.name.b.ssl.keystore.location": "/other"}, True),
     ],
@@ -286,13 +297,26 @@ def test_store_overridden_by_a_dynamic_setting_is_unchecked(
     ca: CertificateAuthority, dynamic_settings: dict[str, str | None], is_checked: bool
 ) -> None:
     """Listener A has an expired certificate in the key store /keys. The tool skips that store if a
-    dynamic setting changes its location or password. A setting that names the same file, or another
-    listener, does not override the store. The tool then reports the expiry."""
+    dynamic setting names another one. A setting that names the same file, a password, a type, or
+    another listener does not override the store. The tool then reports the expiry."""
     tls = node_with_certificate(issue_chain(ca, days=-1))
     verdict = judge_node(without_overridden(tls, dynamic_settings))
 
     assert bool(verdict.problems) is is_checked
     assert bool(verdict.unchecked) is not is_checked
+
+
+def test_dynamic_password_may_open_a_store_that_the_file_cannot():
+    tls = node_with_certificate((), rejection="keystore password was incorrect")
+
+    assert verdict_codes(without_overridden(tls, PASSWORDS_AND_TYPE)) == Codes(warnings=[BROKEN])
+
+
+def test_dynamic_password_does_not_override_a_trust_store_that_is_too_large_to_report(ca):
+    store = Store("the trust store", "/trusted", is_too_large=True)
+    tls = node_with_certificate(issue_chain(ca), trust_store=store)
+
+    assert without_overridden(tls, {"listener.name.a.ssl.truststore.password": None}) == tls
 
 
 @pytest.mark.parametrize("store", ["keystore", "truststore"])

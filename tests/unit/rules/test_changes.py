@@ -409,6 +409,9 @@ def test_new_key_store_under_a_dynamic_one_is_highlighted_with_kraft(name):
         pytest.param({KEY_STORE: "/old"}, {KEY_STORE: "/old"}, "/new", "broker", id="a reload"),
         pytest.param({KEY_STORE: "/old"}, {KEY_STORE: "/new"}, "/new", "broker", id="both"),
         pytest.param({OF_A: "/old"}, {OF_A: "/new"}, "/new", "broker", id="both, own line"),
+        pytest.param({KEY_STORE: "/old"}, {KEY_STORE: "/new"}, "/./new", "broker", id="both, /./"),
+        pytest.param({OF_A: "/old"}, {OF_A: "/new"}, "/./new", "broker", id="own line, /./"),
+        pytest.param({KEY_STORE: "/old"}, {KEY_STORE: "/./old"}, "/a", "broker", id="same path"),
         pytest.param({OF_A: "/old"}, {OF_A: "/new"}, "/a", "", id="ZooKeeper"),
         pytest.param({KEY_STORE: "/old"}, {}, "/a", "broker", id="no new store"),
         pytest.param(
