@@ -9,6 +9,7 @@ from kafka_rolling_restart.roll.roll import Roll
 RETRY_S = 5.0
 WARN_EVERY_S = 60.0
 LONGEST_ATTEMPT_S = 180.0  # if one takes longer, this machine was probably suspended
+HOW_TO_END = "Ctrl-C, or q in the live view, ends the run now and prints the resume command"
 V = TypeVar("V")
 
 
@@ -38,5 +39,7 @@ def retry(roll: Roll, failures: list[EndedEarly], request: Callable[[], V]) -> V
             if now - warned_at >= WARN_EVERY_S:
                 warned_at = now
                 text = f"{error}. Retrying for up to {remaining_s:.0f} s"
+                if not roll.settings.no_confirm:
+                    text += f". {HOW_TO_END}"
                 roll.report.warn(text, code=error.code)
         roll.clock.sleep(RETRY_S)

@@ -181,11 +181,13 @@ def require_confirmed_changes(roll: Roll, node: Broker) -> None:
     the check on the host that has just run. Tasks and commands are expected to edit the file."""
     if roll.settings.no_confirm or roll.tasks.any:
         return
+    if not reports_settings(roll, node) and node.id not in roll.planned_settings:
+        return  # a denied request shows only the authorizer, so every other line would look new
     before = settings_before_restart(roll, node)
     file = roll.hosts[node.id].last_configuration.settings
     if before is None or file is None:
         return
-    shown = {(change.name, change.new) for change in roll.record(node).changes if change.is_risky}
+    shown = _find_shown_changes(roll, node)
     accepted = roll.accepted_lines.get(node.id, set())
     unconfirmed = [
         change
@@ -203,6 +205,19 @@ def require_confirmed_changes(roll: Roll, node: Broker) -> None:
             "" if reports_settings(roll, node) else HIDDEN_FROM_LATER_RUNS,
         )
         raise EndedEarly(text, code=CHANGES)
+
+
+def _find_shown_changes(roll: Roll, node: Broker) -> set[tuple[str, str]]:
+    """Return the name and the new value of each harmful change that the plan has shown for a node.
+    If the plan could not compare that node, the changes of all nodes apply."""
+    own_record = roll.record(node)
+    records = [own_record] if own_record.were_settings_compared else roll.progress.records
+    return {
+        (change.name, change.new)
+        for record in records
+        for change in record.changes
+        if change.is_risky and change.status is not Status.UNPLANNED
+    }
 
 
 # After the restart
