@@ -27,6 +27,7 @@ from tests.support.clusters.reports import AS_JSON, report_of
 
 from .command import ExitCode
 from .daemon import wait_for
+from .host_scripts.process import LAUNCH_SCRIPT
 from .kraft import KraftLab
 from .settings import SECURE_PORT
 
@@ -165,6 +166,35 @@ def test_retention_that_a_command_drops_is_noticed_without_the_acl_for_the_setti
     follow_recovery_steps(cluster, stopped, tmp_path)
     cluster.wait_healthy()
     assert "has been resolved" in run(cluster, f"{access} --while-stopped true").output
+    assert count_records_after_election(cluster) == RECORDS
+
+
+def test_retention_that_the_start_drops_with_the_authorizer_is_noticed_without_that_acl(
+    cluster, tmp_path
+):
+    edit(cluster.hosts, "", "log.retention.hours=720\n")
+    access = access_with(cluster, [*ACLS_WITHOUT_SETTINGS, MARKER_ACL])
+    run(cluster, access)
+    produce_old_records(cluster)
+    host = cluster.hosts[0]
+    launcher = host.directory / LAUNCH_SCRIPT
+    original = launcher.read_text()
+    file = host.directory / "server.properties"
+    original_file = file.read_text()
+    drop_lines = f"sed -i -e /log.retention.hours/d -e /authorizer.class.name/d {file}"
+    launcher.write_text(original.replace("{\n", f"{{\n{drop_lines}\n", 1))
+
+    stopped = run(cluster, f"{access} --broker-ids 1", ExitCode.BROKER_DOWN)
+
+    assert not host.is_up()
+    assert report_of(stopped).incidents == [(LOSES_DATA, [1])]
+    assert "Restore the whole file" in report_of(stopped).steps[0][0]
+    launcher.write_text(original)
+    file.write_text(original_file)
+    follow_recovery_steps(cluster, stopped, tmp_path)
+    cluster.wait_healthy()
+    assert is_stranger_denied(cluster, host)
+    assert "has been resolved" in run(cluster, f"{access} --broker-ids 1").output
     assert count_records_after_election(cluster) == RECORDS
 
 

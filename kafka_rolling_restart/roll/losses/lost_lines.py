@@ -10,7 +10,8 @@ discards, which is treated as one. A roll looks for it at four moments:
    hosts that cannot be checked.
 
 If a broker does not report its settings, a file stands in for them at the second and the third
-moment: see `settings_before_restart`.
+moment: see `settings_before_restart`. So it does at the fourth, if the broker reports them again
+because it has lost its authorizer.
 
 After the last two, `leave_stopped.py` makes sure that the broker does not run, and
 `recorded_losses.py` refuses later runs. `loss_messages.py` has the texts.

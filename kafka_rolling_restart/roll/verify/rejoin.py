@@ -41,7 +41,11 @@ from kafka_rolling_restart.roll.losses.lost_lines import (
 )
 from kafka_rolling_restart.roll.losses.lost_records import OffsetComparison
 from kafka_rolling_restart.roll.roll import Roll
-from kafka_rolling_restart.roll.running_settings import ATTEMPTS, request_settings
+from kafka_rolling_restart.roll.running_settings import (
+    ATTEMPTS,
+    request_settings,
+    settings_before_restart,
+)
 from kafka_rolling_restart.roll.verify.changes import report_applied_changes
 from kafka_rolling_restart.roll.verify.discards import CHANGES
 from kafka_rolling_restart.roll.verify.protections import check_started_broker, record_before_start
@@ -98,7 +102,7 @@ class RejoinCheck:
         """During the block, judge the broker whenever it has joined with a new process. Raises
         `BrokerDown` afterwards if it was left stopped."""
         noted_ids = {*self._roll.offsets_before_stop, *self._roll.mounts_before_stop}
-        if not self._old_settings and self._node.id not in noted_ids:
+        if not self._judges_settings and self._node.id not in noted_ids:
             yield
             return
         self._is_watching = True
@@ -327,8 +331,8 @@ class RejoinCheck:
             return None
         process.settings = settings
         loss = None
-        if self._old_settings:
-            loss = find_loss_after_start(self._roll, self._node, self._old_settings, settings)
+        if before := settings_before_restart(self._roll, self._node):
+            loss = find_loss_after_start(self._roll, self._node, before, settings)
         process.are_settings_safe = loss is None
         return loss
 

@@ -88,6 +88,40 @@ def test_ordinary_upgrade_finishes(cluster, lines):
     assert world.run_job().code == "done"
 
 
+def run_with_generated_file(lines):
+    """Without DescribeConfigs, roll brokers whose own start makes these edits."""
+    world = SettingsWorld(LINES)
+    world.has_acl = False
+    server = world.servers[0]
+    launch = server.launch
+
+    def edit_and_launch():
+        world.edit(lines, [server.id])
+        launch()
+
+    server.launch = edit_and_launch
+    world.run_cli()
+    return world
+
+
+def test_broker_is_left_stopped_if_its_start_drops_the_authorizer_and_the_retention():
+    world = run_with_generated_file({AUTHORIZER: None, HOURS: None})
+
+    assert (world.outcome.status, world.outcome.code) == (ExitStatus.BROKER_DOWN, LOSES_DATA)
+    assert not world.servers[0].alive
+    steps = " ".join(step.text for step in world.outcome.steps)
+    assert f"Restore the whole file, not only {HOURS}=720" in steps
+    assert f"Restore {AUTHORIZER}=StandardAuthorizer in" in steps
+
+
+@pytest.mark.parametrize("lines", [{}, {HOURS: "24"}])
+def test_broker_keeps_running_if_its_start_drops_only_the_authorizer(lines):
+    world = run_with_generated_file({AUTHORIZER: None, **lines})
+
+    assert [incident.kind for incident in world.outcome.incidents] == [Kind.UNPROTECTED]
+    assert world.servers[0].alive
+
+
 def test_line_that_was_lost_before_the_plan_is_not_noticed(cluster):
     world = cluster(post_stop=UPGRADE)
     world.edit({HOURS: None})
