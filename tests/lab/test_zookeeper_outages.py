@@ -117,7 +117,7 @@ def test_roll_finishes_in_silence_although_a_deletion_is_stuck(boot):
     pids = {host.id: host.pid for host in lab.hosts[:3]}
     connection = f"--zookeeper {lab.zookeeper}"
 
-    health = lab.run(*connection.split(), "--health", "--json")
+    health = lab.run(*connection.split(), "--health", *AS_JSON.split())
     print(health.output)
     rolled = run(lab, f"{connection} --quiet --unhealthy-time-limit 40")
 

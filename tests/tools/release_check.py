@@ -1,7 +1,7 @@
 """The tests on real brokers that run before every release: ``tests/run -e nightly -- -m quick``.
 
-``tests/tools/nightly.py`` marks them. Together they take about an hour on two cores, so a new one
-should replace another. Each line is a test ID below ``tests/``.
+``tests/tools/nightly.py`` marks them. Together they take about 75 minutes on two cores, so a new
+one should replace another. Each line is a test ID below ``tests/``.
 """
 
 # One entry for each claim in the README's first list

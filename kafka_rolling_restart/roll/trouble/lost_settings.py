@@ -21,7 +21,8 @@ FIND_CAUSE = (
     "reject a dynamic key store that differs from that of the properties file in its subject, "
     "names, CA, password or number of entries. If both have the same passwords, copy the new store "
     "over the old one. Otherwise, once the broker is running, point the dynamic setting to the new "
-    "store, with its passwords: Kafka accepts that after the discard"
+    "store, with its passwords: Kafka accepts that after the discard, and applies the other "
+    "settings at the next start"
 )
 AWAIT_SNAPSHOT = (
     "From Kafka 4.1, if that is a thread count which was changed in steps, let the broker run for "

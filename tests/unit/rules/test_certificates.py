@@ -306,6 +306,15 @@ def test_store_overridden_by_a_dynamic_setting_is_unchecked(
     assert bool(verdict.unchecked) is not is_checked
 
 
+def test_dynamic_inline_key_overrides_the_expired_inline_key_of_the_file(ca):
+    tls = node_with_listener(key_store=Store("the key store", "", issue_chain(ca, days=-1)))
+
+    verdict = judge_node(without_overridden(tls, {"listener.name.a.ssl.keystore.key": None}))
+
+    assert not verdict.problems
+    assert verdict.unchecked
+
+
 def test_dynamic_password_may_open_a_store_that_the_file_cannot():
     tls = node_with_certificate((), rejection="keystore password was incorrect")
 
