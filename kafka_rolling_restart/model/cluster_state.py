@@ -115,8 +115,8 @@ class ClusterState:
     partitions: int = 0
     under_replicated: tuple[Partition, ...] = ()  # by any of the sources
     offline: tuple[Partition, ...] = ()
-    # With ZooKeeper, the number of partitions of the topics that wait for their deletion. The
-    # brokers' metadata no longer lists them.
+    # The number of partitions of the topics that wait for their deletion. The brokers' metadata no
+    # longer lists them. With KRaft, no topic waits.
     awaiting_deletion: int = 0
     loading: tuple[int, ...] = ()  # brokers whose group coordinator is loading or does not respond
     loading_reasons: tuple[

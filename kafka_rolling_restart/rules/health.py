@@ -124,7 +124,7 @@ def count_offline_in_metrics(
 ) -> int | None:
     """Return the number of offline partitions in the metrics, or None if none of them has it.
 
-    With ZooKeeper, a topic with a replica on a removed broker is never fully deleted, and the next
+    Without KRaft, a topic with a replica on a removed broker is never fully deleted, and the next
     controller counts its partitions as offline (KAFKA-8366), so they are subtracted. That may hide
     other partitions here, but the ``state`` then lists those.
     """

@@ -93,11 +93,12 @@ def test_the_readme_links_to_every_other_page() -> None:
     assert linked_pages == existing_pages - {"index.rst"}
 
 
-def test_the_guide_can_be_read_in_20_minutes() -> None:
+def test_the_guide_can_be_read_in_about_25_minutes() -> None:
     texts = [path.read_text(encoding="utf-8") for path in (manual.DOCS / "guide").glob("*.rst")]
     word_count = sum(len(text.split()) for text in texts)
-    # The limit assumes 225 words per minute, and allows 22.5 minutes.
-    assert 0 < word_count <= 5080
+    minutes = word_count / 225
+    assert "takes about 25 minutes to read" in README
+    assert 22.5 <= minutes <= 27.5, "correct the time that the README and the manual state"
 
 
 def test_paths_to_pages_in_the_manual_exist() -> None:
