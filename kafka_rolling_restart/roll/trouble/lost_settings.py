@@ -21,12 +21,13 @@ FIND_CAUSE = (
     "reject a dynamic key store that differs from that of the properties file in its subject, "
     "names, CA, password or number of entries. If both have the same passwords, copy the new store "
     "over the old one. Otherwise, once the broker is running, point the dynamic setting to the new "
-    "store, with its passwords: Kafka accepts that after the discard, and applies the other "
+    "store, with its passwords: Kafka accepts that after the discard, and applies the discarded "
     "settings at the next start"
 )
 AWAIT_SNAPSHOT = (
-    "From Kafka 4.1, if that is a thread count which was changed in steps, let the broker run for "
-    "an hour before you restart it: Kafka compares the count with that of its last hourly snapshot"
+    "From Kafka 4.1, if the rejected setting is a thread count which was changed in steps, let the "
+    "broker run for an hour before you restart it: Kafka compares the count with that of its last "
+    "hourly snapshot"
 )
 CORRECT_SOURCE = (
     "If a task, --while-stopped or a template writes the file, correct that too, or a resumed roll "
