@@ -6,6 +6,7 @@ fails, the whole client gives up for good, even if the server was just shutting 
 """
 
 import errno
+import io
 import json
 import logging
 import os
@@ -437,6 +438,14 @@ class _KazooLog(logging.LoggerAdapter):  # type: ignore[type-arg]
         super().log(level, msg, *args, **options)
 
 
+class _PipeEnd(io.FileIO):
+    """One end of a pipe, with the methods that kazoo calls on a socket. kazoo may still write after
+    it has closed the pipe, when a bare descriptor could already belong to another file."""
+
+    send = io.FileIO.write
+    recv = io.FileIO.read
+
+
 class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
     """Makes connections. Each of the ``servers`` gets an equal part of the session's timeout, as
     with Java's client: kazoo would give all of it to a silent server. TLS uses our context, because
@@ -464,6 +473,13 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc,unused-ignore]
         """Note that kazoo begins to try a new list of servers."""
         self._servers = servers
         self._had_session = False
+
+    def create_socket_pair(self) -> tuple[_PipeEnd, _PipeEnd]:
+        """Return the pipe that signals new requests. kazoo writes a byte for each, and reads them
+        only while it is connected. Once there is no room, a request blocks and ignores Ctrl-C. On
+        Linux, a socket pair holds 278 such bytes, and a pipe 65,536: about 18 hours of a wait."""
+        reader, writer = os.pipe()
+        return _PipeEnd(reader, "r"), _PipeEnd(writer, "w")
 
     def _connect_directly(self, address: Any, timeout: float) -> socket.socket:
         try:

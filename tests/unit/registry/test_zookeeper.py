@@ -787,3 +787,36 @@ def test_only_server_is_kept_while_it_is_silent():
 
         assert not sync_until_answered(connection, limit_s=10)
         assert connection.client.connected
+
+
+def test_requests_do_not_block_during_a_long_outage_and_the_connection_recovers():
+    """kazoo signals each request with a byte that it reads only once it is connected again."""
+
+    def send_requests():
+        for _ in range(600):  # those of a wait with the default time limit
+            with suppress(RegistryUnavailable):
+                connection.sync(timeout=0.0001)
+
+    with connected_through_relays(1) as (connection, relays):
+        is_suspended = threading.Event()
+        connection.client.add_listener(lambda _state: is_suspended.set())
+        relays[0].forwarding.clear()
+        connection.client._connection._socket.shutdown(socket.SHUT_RDWR)
+        assert is_suspended.wait(20)
+
+        THREADS.call_in_thread(send_requests, 20)
+
+        assert not connection.client.connected
+        relays[0].forwarding.set()
+        connection.sync(timeout=20)
+
+
+def test_request_that_races_with_the_close_writes_to_no_other_file(tmp_path):
+    handler = Connection("127.0.0.1:1", 1.0, ZooKeeperAccess(), THREADS).client.handler
+    reader, writer = handler.create_socket_pair()
+    writer.close()
+    reader.close()
+
+    # These files get the descriptors that have just become free.
+    with (tmp_path / "a").open("wb"), (tmp_path / "b").open("wb"), pytest.raises(ValueError):
+        writer.send(b"\0")
