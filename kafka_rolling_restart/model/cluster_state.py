@@ -20,7 +20,12 @@ class QuorumReplica:
     id: int
     behind_s: float | None  # since it was last caught up; None: never since the leader was elected
     log_end: int = -1  # -1 if unknown
-    can_elect: bool = True  # else its port is closed: it follows the leader, but cannot replace it
+    closed_port: str = ""  # if a voter's port is closed, its address and the error
+
+    @property
+    def can_elect(self) -> bool:
+        """With a closed port, a voter follows the leader, but gets no request for its vote."""
+        return not self.closed_port
 
     @property
     def is_caught_up(self) -> bool:

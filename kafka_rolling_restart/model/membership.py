@@ -42,3 +42,8 @@ class ListenerStatus:
     reason: str = ""  # why it does not respond
     is_kraft: bool = False  # it knows a metadata quorum, so it runs in KRaft mode
     advice: str = ""  # what to do about the reason, if that is known
+    failed_after_connect: bool = False  # as on a port that needs other TLS settings
+
+    @property
+    def is_port_open(self) -> bool:
+        return self.serves or self.failed_after_connect

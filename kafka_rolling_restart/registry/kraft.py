@@ -87,6 +87,8 @@ class Kraft(Brokers):
         self._may_migrate = False  # Kafka before 4.0, where a broker may run in ZooKeeper mode
         self._modes = Modes()
         self._voters: dict[int, Address] = {}  # of the controllers, as the quorum reports them
+        self._reached_ports: set[Address] = set()  # of the voters, at any time during this run
+        self._blocked_voters: set[int] = set()  # caught up with a closed port, at the last check
         self._controllers: frozenset[int] = frozenset()  # the voters that are not brokers
         self._last_nodes: Nodes | None = None
 
@@ -244,16 +246,33 @@ class Kraft(Brokers):
         answers = self.clock.in_parallel(requests)  # a stop may wait for them
         quorum: Quorum = answers["quorum"]
         pings: Mapping[int, ListenerStatus] = answers["ports"]
-        # a machine may resolve its own name to 127.0.1.1, where no controller listens
+        self._reached_ports.update(known[voter] for voter in pings if pings[voter].is_port_open)
         closed = {
-            voter
-            for voter, ping in pings.items()
-            if ping.refused and not _is_this_machine(known[voter][0])
+            voter: f"{joined(known[voter])}: {pings[voter].reason}"
+            for voter in self._find_closed_ports(known, pings)
         }
-        if len(closed) == len(pings):  # if all refuse, that is a firewall
-            return quorum
-        voters = [replace(voter, can_elect=voter.id not in closed) for voter in quorum.voters]
+        voters = [replace(voter, closed_port=closed.get(voter.id, "")) for voter in quorum.voters]
+        self._blocked_voters = {voter.id for voter in voters if voter.is_caught_up} & closed.keys()
         return replace(quorum, voters=tuple(voters))
+
+    def _find_closed_ports(
+        self, addresses: Mapping[int, Address], pings: Mapping[int, ListenerStatus]
+    ) -> set[int]:
+        """Return the voters whose ports refuse connections, or no longer accept them. A port that
+        has always been silent may be closed only to this machine, and so may all ports at once."""
+        # a machine may resolve its own name to 127.0.1.1, where no controller listens
+        remote = [voter for voter in pings if not _is_this_machine(addresses[voter][0])]
+        refusing = {voter for voter in remote if pings[voter].refused}
+        lost = {
+            voter
+            for voter in remote
+            if addresses[voter] in self._reached_ports and not pings[voter].is_port_open
+        }
+        if len(refusing | lost) < len(pings):
+            return refusing | lost
+        # If the last open port misses one ping, that must not clear those that closed earlier.
+        still_blocked = lost & self._blocked_voters
+        return (refusing | still_blocked) if len(refusing) < len(pings) else set()
 
     def observe(self, ids: Collection[int], timeout: float | None = None) -> dict[int, Membership]:
         # brokers other than these are asked, if there are any

@@ -15,7 +15,7 @@ from typing import Any
 
 from kazoo.exceptions import NoNodeError
 
-from kafka_rolling_restart.errors import EndedEarly, LockHeld, NoListener, Refused
+from kafka_rolling_restart.errors import EndedEarly, LockHeld, NoListener, Refused, RegistryDenied
 from kafka_rolling_restart.model.broker import HOST, Broker
 from kafka_rolling_restart.model.changes import RunningSettings, TopicSettings
 from kafka_rolling_restart.model.cluster_state import (
@@ -74,6 +74,7 @@ class ZooKeeper:
         self.longest_check_s = 3 * connection.timeout
         self._connection = connection
         self._kafka = kafka
+        kafka.client.list_topics = self._list_topics
         self._speaks_kafka = False  # all brokers have a listener that we can use
         self._warnings: list[Problem] = []
         # The listener that all brokers had when the run began. A broker reports no leaders that
@@ -317,6 +318,14 @@ class ZooKeeper:
             LOG.debug("the controller is unknown", exc_info=True)
             return ClusterState(asked_at=0.0, answered_at=0.0, unknown=reason_of(error))
         return None
+
+    def _list_topics(self) -> list[str]:
+        """Return all topics, even those that Kafka's ACLs hide, or none if the znode is denied."""
+        try:
+            return self._connection.children(TOPICS)
+        except RegistryDenied:
+            LOG.debug("cannot list the topics in ZooKeeper", exc_info=True)
+            return []
 
     def _count_partitions(self, deletions: Any) -> int:
         """Return how many partitions the topics in this pending listing of `DELETIONS` have, or 0

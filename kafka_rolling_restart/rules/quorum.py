@@ -116,18 +116,26 @@ def reason_not_to_stop(node: Broker, quorum: Quorum | None, allows_downtime: boo
         return ""
     others = [voter for voter in quorum.voters if voter.id != node.id]
     caught_up = [voter for voter in others if voter.is_caught_up]
-    if node.id == quorum.leader:
-        caught_up = [voter for voter in caught_up if voter.can_elect]
     needed = len(quorum.voters) // 2 + 1  # a majority
     if allows_downtime:
         needed = min(needed, len(others))
-    if len(caught_up) >= needed:
+    if len(caught_up) < needed:
+        behind = ", ".join(str(voter.id) for voter in others if not voter.is_caught_up) or "none"
+        return (
+            f"without it, {len(caught_up)} of {len(quorum.voters)} quorum voters would be "
+            f"caught up, and {needed} are needed (not caught up: {behind})"
+        )
+    electors = [voter for voter in caught_up if voter.can_elect]
+    if node.id != quorum.leader or len(electors) >= needed:
         return ""
-    behind = ", ".join(str(voter.id) for voter in others if voter not in caught_up) or "none"
+    closed = " and ".join(
+        f"voter {voter.id} ({voter.closed_port})" for voter in caught_up if not voter.can_elect
+    )
     return (
-        f"without it, {len(caught_up)} of {len(quorum.voters)} quorum voters would be "
-        f"caught up, and {needed} are needed (not caught up, or its port is "
-        f"closed: {behind})"
+        f"without it, {len(electors)} of {len(quorum.voters)} quorum voters could elect a new "
+        f"leader, and {needed} are needed: the controller port is closed on {closed}. A firewall "
+        "may be blocking it. Check that the other voters can connect to that port before you "
+        "resume, because a new run may not see this"
     )
 
 

@@ -32,6 +32,7 @@ table inet lab {
         ip6 daddr @silent6 meta mark set 1
     }
     chain incoming { type filter hook input priority filter; meta mark 1 drop; }
+    chain blocked { type filter hook input priority filter; }
     chain aliases { type nat hook output priority -100; }
 }
 """
@@ -95,6 +96,15 @@ class PrivateNetwork:
                 add_ipv6_address(address)
             name = "silent6" if ":" in address else "silent4"
             _nft(f"add element inet lab {name} {{ {address} }}")
+
+    def block(self, packets: str, verdict: str = "drop") -> None:
+        """Drop or reject the packets that match this nftables expression."""
+        _nft(f"add rule inet lab outgoing {packets} meta mark set 2")
+        _nft(f"add rule inet lab blocked meta mark 2 {verdict}")
+
+    def unblock(self) -> None:
+        """Undo every `block`."""
+        _nft("flush chain inet lab blocked")
 
     def add_alias(self, alias: str, address: str) -> None:
         """Make every port of an IPv4 address reachable at a second one."""

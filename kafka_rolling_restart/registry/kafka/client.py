@@ -7,6 +7,7 @@ name lookup, connecting, TLS, authentication and response.
 """
 
 import logging
+import socket
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future
@@ -57,6 +58,7 @@ from kafka_rolling_restart.registry.kafka.permissions import (
     TOPIC_DENIED,
     any_topic,
     expect_all_topics,
+    expect_topics,
     topics_option,
 )
 from kafka_rolling_restart.registry.kafka.pool import Pool
@@ -147,6 +149,8 @@ class KafkaClient:
         self._resolver = resolver or Resolver()
         self._connect = connect or self._resolver.connect
         self._sees_all_topics = False  # as far as we know
+        # Returns the names of all topics from a source that Kafka's ACLs do not filter, if any.
+        self.list_topics: Callable[[], Collection[str]] = lambda: ()
         self._pool: Pool[Any] = Pool(clock)
         self._round_trips: deque[float] = deque(maxlen=20)
 
@@ -226,15 +230,29 @@ class KafkaClient:
     def ping(self, address: Address, timeout: float) -> ListenerStatus:
         """Return whether a node answers ApiVersions, which needs no login. Never raises. The
         connection is always new, to prove that the listener accepts connections."""
+        has_connected = False
+
+        def connect(address: Address, timeout: float) -> socket.socket:
+            nonlocal has_connected
+            connection = self._connect(address, timeout)
+            has_connected = True
+            return connection
+
         try:
-            with closing(Session(address, self._logins, timeout, self._connect)) as session:
+            with closing(Session(address, self._logins, timeout, connect)) as session:
                 self._learn_versions(session)
                 is_kraft = session.highest(DescribeQuorumRequest) >= 0
                 return ListenerStatus(serves=True, is_kraft=is_kraft)
         except Exception as error:  # whatever it was, it does not serve as far as we know
             refused = isinstance(error, SessionError) and error.refused
             advice = error.advice if isinstance(error, SessionError) else ""
-            return ListenerStatus(False, refused=refused, reason=reason_of(error), advice=advice)
+            return ListenerStatus(
+                serves=False,
+                refused=refused,
+                reason=reason_of(error),
+                advice=advice,
+                failed_after_connect=has_connected,
+            )
 
     def metadata_version(self, address: Address, timeout: float) -> tuple[int, int]:
         """Return the cluster's metadata.version, and the newest of this node; 0 if not reported."""
@@ -291,11 +309,14 @@ class KafkaClient:
         Raises `RegistryDenied` if topics may be hidden from our login."""
         with self.open(address, timeout) as session:
             # a topic may have got its first ACL during the run
-            expect_all_topics(session, self._sees_all_topics and not with_placement)
-            self._sees_all_topics = True
+            is_verified = expect_all_topics(session, self._sees_all_topics and not with_placement)
             request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
             answer = session.ask(request, lowest=1)
             require_brokers(address, answer.brokers)
+            if not is_verified:  # naming the listed topics too would double the size of the check
+                listed = {topic.name for topic in answer.topics}
+                expect_topics(session, set(self.list_topics()) - listed)
+            self._sees_all_topics = True
             return parse_metadata(answer, session.release, with_placement, preferred)
 
     def replicas(

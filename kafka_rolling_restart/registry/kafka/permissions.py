@@ -8,6 +8,7 @@ from kafka.protocol.admin import DescribeAclsRequest
 from kafka.protocol.admin.groups import DescribeGroupsRequest
 from kafka.protocol.metadata import MetadataRequest
 
+from kafka_rolling_restart.errors import RegistryDenied
 from kafka_rolling_restart.registry.kafka.session import (
     DENIED,
     INTERNAL_TOPIC,
@@ -24,36 +25,54 @@ def any_topic() -> str:
     return secrets.token_hex(16)
 
 
-def expect_all_topics(session: Session, has_asked: bool) -> None:
+def expect_all_topics(session: Session, has_asked: bool) -> bool:
     """Raise `RegistryDenied` if topics may be hidden from us: Kafka leaves out of the metadata what
     we may not describe, without any sign of it (seen on Kafka 4.1.1).
 
     With ``allow.everyone.if.no.acl.found``, only topics with ACLs can be hidden. So we ask for each
-    of them by its name, unless the run ``has_asked`` before.
+    of them by its name, unless the run ``has_asked`` before. Return False if we may not list the
+    ACLs, which leaves that question to `expect_topics`.
     """
     anything = any_topic()
     prefixes = {} if has_asked else _prefixes(session, anything)
+    are_acls_denied = prefixes is None
+    prefixes = prefixes or {}
     names = [INTERNAL_TOPIC, *prefixes]
     if session.highest(MetadataRequest) >= 4:  # before, this may create the topic
         names.append(anything)
+    denied = _denied_topics(session, names)
+    if not denied:
+        return not are_acls_denied
+    option = topics_option([name for name in denied if not prefixes.get(name)], anything)
+    if not option:
+        option = "--resource-pattern-type prefixed "
+        option += topics_option([prefixes[name] for name in denied], anything)
+    raise _missing_describe(session, option)
+
+
+def expect_topics(session: Session, names: Collection[str]) -> None:
+    """Raise `RegistryDenied` if we may not describe one of these topics. They need not exist."""
+    if names and (denied := _denied_topics(session, names)):
+        raise _missing_describe(session, topics_option(denied, anything=""))
+
+
+def _denied_topics(session: Session, names: Collection[str]) -> list[str]:
     topic = MetadataRequest.MetadataRequestTopic
     request = MetadataRequest(
         topics=[topic(name=name) for name in dict.fromkeys(names)], allow_auto_topic_creation=False
     )
     answer = session.ask(request, lowest=1)
-    denied = [topic.name for topic in answer.topics if error_name(topic.error_code) == TOPIC_DENIED]
-    if not denied:
-        return
-    option = topics_option([name for name in denied if not prefixes.get(name)], anything)
-    if not option:
-        option = "--resource-pattern-type prefixed "
-        option += topics_option([prefixes[name] for name in denied], anything)
-    raise session.denied(session.missing_permission(TOPIC_DENIED, f"--operation Describe {option}"))
+    return [topic.name for topic in answer.topics if error_name(topic.error_code) == TOPIC_DENIED]
 
 
-def _prefixes(session: Session, anything: str) -> dict[str, str]:
-    """Return the topics that have ACLs, as far as we may see these. For an ACL on a prefix, return
-    a made-up topic that begins with this prefix, and the prefix as its value."""
+def _missing_describe(session: Session, topic_options: str) -> RegistryDenied:
+    acl_options = f"--operation Describe {topic_options}"
+    return session.denied(session.missing_permission(TOPIC_DENIED, acl_options))
+
+
+def _prefixes(session: Session, anything: str) -> dict[str, str] | None:
+    """Return the topics that have ACLs, or None if we may not list those. For an ACL on a prefix,
+    return a made-up topic that begins with this prefix, and the prefix as its value."""
     if session.highest(DescribeAclsRequest) < 0:
         return {}
     request = DescribeAclsRequest(
@@ -66,8 +85,10 @@ def _prefixes(session: Session, anything: str) -> dict[str, str]:
         permission_type=ANY,
     )
     answer = session.ask(request)
-    if error_name(answer.error_code) == DENIED and _may_describe_group(session, anything):
-        session.expect(answer.error_code)
+    if error_name(answer.error_code) == DENIED:
+        if _may_describe_group(session, anything):
+            session.expect(answer.error_code)
+        return None
     # without an authorizer, or with one that cannot list them, the answer names none
     acls = [(acl.resource_name, acl.pattern_type) for acl in answer.resources]
     prefixes = {}
@@ -82,8 +103,9 @@ def _prefixes(session: Session, anything: str) -> dict[str, str]:
 
 
 def _may_describe_group(session: Session, name: str) -> bool:
-    """Return whether we may describe a made-up group. If not, Kafka denies whatever no ACL allows,
-    so our permission on a made-up topic must come from an ACL for all topics."""
+    """Return whether we may describe a made-up group. If not, Kafka probably denies whatever no ACL
+    allows, so that our permission on a made-up topic comes from an ACL for all topics. But another
+    user's ACL on the group ``*`` has the same effect (seen on Kafka 3.9)."""
     (group,) = session.ask(DescribeGroupsRequest(groups=[name])).groups
     return error_name(group.error_code) != "GROUP_AUTHORIZATION_FAILED"
 

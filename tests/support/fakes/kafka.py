@@ -731,6 +731,8 @@ class Session(StrictAttributes):
         return {"groups": [{"error_code": self._error("DescribedGroup"), "members": []}]}
 
     def _describe_acls(self, request: Any) -> Any:
+        if self._error("DescribeAcls"):
+            return {"resources": []}
         filters = (request.resource_name_filter, request.principal_filter, request.host_filter)
         resources = [
             {

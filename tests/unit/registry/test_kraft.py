@@ -18,6 +18,7 @@ from kafka_rolling_restart.registry.kafka.metadata import Metadata
 from kafka_rolling_restart.registry.kraft import CATCH_UP_S, Kraft
 from kafka_rolling_restart.registry.migration import Modes
 from kafka_rolling_restart.roll.plan import choose_nodes
+from kafka_rolling_restart.rules.quorum import reason_not_to_stop
 from kafka_rolling_restart.settings.access import KafkaAccess
 from kafka_rolling_restart.settings.run import ALL, CONTROLLERS, RunSettings
 from tests.simulation.clock import WorldClock
@@ -333,6 +334,83 @@ def test_voter_with_a_closed_port_cannot_elect_a_leader(
         kafka.nodes[voter_id].stop()
     # If the ports of all voters are closed, a firewall is the likely cause.
     assert can_elect() == [True, True, True]
+
+
+def closed_ports(registry: Kraft) -> dict[int, str]:
+    return {voter.id: voter.closed_port for voter in registry.quorum().voters if voter.closed_port}
+
+
+def why_leader_is_not_stopped(registry: Kraft) -> str:
+    return reason_not_to_stop(registry.brokers()[101], registry.quorum())
+
+
+@pytest.mark.parametrize(
+    "port", [{}, {"behaviour": "close"}, {"behaviour": "payload", "payload": b"\x15\x03\x03\0"}]
+)
+def test_leader_is_not_stopped_once_a_firewall_drops_the_port_of_a_voter(kafka, port):
+    """The port may have responded with a TLS alert, or have closed the connection."""
+    kafka.set_state(101, 102, 103, **port)
+    registry = connect_registry(kafka)
+    assert why_leader_is_not_stopped(registry) == ""
+
+    kafka.cut_off = {102}
+    reason = why_leader_is_not_stopped(registry)
+
+    assert f"voter 102 ({joined(kafka.nodes[102].address)}: no connection" in reason
+    assert "firewall" in reason
+    kafka.cut_off = set()
+    assert why_leader_is_not_stopped(registry) == ""
+
+
+@pytest.mark.parametrize(
+    ("never_reached", "dropped", "refusing", "expected_ids"),
+    [
+        ({102, 103}, set(), set(), set()),
+        (set(), {101, 102, 103}, set(), set()),
+        ({103}, {102}, set(), {102}),
+        (set(), {102}, {103}, {102, 103}),
+        (set(), {101}, {102, 103}, {102, 103}),
+    ],
+)
+def test_silent_port_is_closed_only_if_it_was_reached_and_not_all_are_lost(
+    kafka, never_reached, dropped, refusing, expected_ids
+):
+    kafka.cut_off = never_reached
+    registry = connect_registry(kafka)
+    assert closed_ports(registry) == {}
+
+    kafka.cut_off = never_reached | dropped
+    for voter_id in refusing:
+        kafka.nodes[voter_id].stop()
+
+    assert closed_ports(registry).keys() == expected_ids
+
+
+@pytest.mark.parametrize(("lag_ms", "expected_ids"), [(0, {102, 103}), (9000, {103})])
+def test_ports_that_closed_earlier_stay_closed_if_the_last_one_misses_a_ping(
+    kafka, lag_ms, expected_ids
+):
+    """With the lag, voter 102 was only down for its restart."""
+    registry = connect_registry(kafka)
+    assert closed_ports(registry) == {}
+    kafka.set_quorum_position(102, caught_up_ms=NOW_MS - lag_ms)
+    kafka.cut_off = {102, 103}
+    assert closed_ports(registry).keys() == {102, 103}
+
+    kafka.set_quorum_position(102)
+    kafka.cut_off = {101, 102, 103}
+
+    assert closed_ports(registry).keys() == closed_ports(registry).keys() == expected_ids
+
+
+def test_port_that_accepts_connections_but_no_longer_responds_is_not_closed(kafka):
+    """A roll may move the controller listener to TLS."""
+    registry = connect_registry(kafka)
+    assert closed_ports(registry) == {}
+
+    kafka.set_state(102, behaviour="close")
+
+    assert closed_ports(registry) == {}
 
 
 @pytest.mark.parametrize("stale_broker_id", [2, 3])

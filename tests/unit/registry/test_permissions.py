@@ -5,10 +5,12 @@ from collections.abc import Iterator
 import pytest
 
 from kafka_rolling_restart.clock import Clock
-from kafka_rolling_restart.errors import RegistryDenied
+from kafka_rolling_restart.errors import RegistryDenied, RegistryUnavailable
 from kafka_rolling_restart.registry.kafka.client import KafkaClient
 from kafka_rolling_restart.settings.access import KafkaAccess
-from tests.support.fakes.kafka import FakeKafka, Session
+from tests.support.fakes.kafka import FakeKafka, FakePartition, Session
+from tests.support.fakes.zookeeper import ZooKeeperHarness
+from tests.support.worlds.single_restart import raising
 
 # Kafka's codes for the pattern type of an ACL.
 LITERAL = 3
@@ -76,7 +78,7 @@ def test_unreadable_acls_are_an_error_only_if_access_is_open_by_default(
     node.state.errors = {"DescribeAcls": "CLUSTER_AUTHORIZATION_FAILED"}
     assert suggested_acl_options(node) == "--operation Describe --cluster"
 
-    # The tool also queries a made-up group. A denial shows that access is denied by default.
+    # The tool also queries a made-up group. A denial suggests that access is denied by default.
     node.state.errors["DescribedGroup"] = "GROUP_AUTHORIZATION_FAILED"
     assert KafkaClient(KafkaAccess(), Clock()).metadata(node.address, TIMEOUT_S).unknown == ""
 
@@ -107,3 +109,66 @@ def test_acls_are_read_once_and_again_right_before_a_stop(node: FakeKafka) -> No
     # A cluster without an authorizer causes no error.
     node.state.errors = {"DescribeAcls": "SECURITY_DISABLED"}
     KafkaClient(KafkaAccess(), Clock()).metadata(node.address, TIMEOUT_S)
+
+
+@pytest.fixture
+def zookeeper() -> Iterator[ZooKeeperHarness]:
+    """A cluster with the topic "t" that denies the tool its ACLs and every group."""
+    harness = ZooKeeperHarness()
+    harness.ensemble.nodes["/brokers/topics/t"] = b"{}"
+    harness.kafka.set_state(
+        errors={
+            "DescribeAcls": "CLUSTER_AUTHORIZATION_FAILED",
+            "DescribedGroup": "GROUP_AUTHORIZATION_FAILED",
+        }
+    )
+    harness.brokers.client._sees_all_topics = False  # as at the beginning of a run
+    with harness.kafka:
+        yield harness
+
+
+def hide_topic(zookeeper: ZooKeeperHarness, name: str) -> None:
+    zookeeper.ensemble.nodes[f"/brokers/topics/{name}"] = b"{}"
+    zookeeper.kafka.set_state(acls={name: LITERAL})
+    for node in zookeeper.kafka.nodes.values():
+        node.session = AllowEveryoneSession
+        node.hang_up()
+
+
+def test_topic_that_only_zookeeper_lists_is_reported_until_its_acl_is_granted(zookeeper):
+    hide_topic(zookeeper, "payments")
+
+    (warning,) = zookeeper.registry._try_kafka(known=3)
+
+    assert warning.code == "kafka-protocol-unavailable"
+    assert "--operation Describe --topic payments`" in warning.text
+    partitions = (FakePartition(replicas=(1, 2), isr=(1,), leader=1),)
+    zookeeper.kafka.set_state(topics={**zookeeper.kafka.state.topics, "payments": partitions})
+    assert zookeeper.registry._try_kafka(known=3) == []
+    assert list(map(str, zookeeper.state().under_replicated)) == ["payments-0"]
+
+
+def test_topic_that_is_hidden_during_the_run_prevents_the_next_stop(zookeeper):
+    assert zookeeper.state().unknown == ""
+    hide_topic(zookeeper, "payments")
+
+    with pytest.raises(RegistryDenied, match="--topic payments`"):
+        zookeeper.registry.placement(stopping=[1])
+
+
+def test_cluster_that_denies_by_default_passes_with_a_topic_that_is_being_deleted(zookeeper):
+    zookeeper.ensemble.nodes["/brokers/topics/deleted"] = b"{}"
+
+    assert zookeeper.registry._try_kafka(known=3) == []
+    assert zookeeper.registry.placement(stopping=[1]).topics[0].name == "t"
+    assert not any(node.state.auto_created for node in zookeeper.kafka.nodes.values())
+
+
+@pytest.mark.parametrize(
+    ("error", "expected_reason"),
+    [(RegistryDenied("no permission"), ""), (RegistryUnavailable("no response"), "no response")],
+)
+def test_znode_of_the_topics_is_skipped_only_if_it_is_denied(zookeeper, error, expected_reason):
+    zookeeper.ensemble.children = raising(error)
+
+    assert zookeeper.brokers.state().unknown == expected_reason

@@ -83,12 +83,36 @@ def test_leader_is_not_stopped_unless_the_other_voters_can_elect_a_successor() -
     """Voter 2 cannot take part in an election. Stopping leader 1 would leave only voter 3 to vote,
     which is not a majority. Stopping a follower is allowed, because it causes no election."""
     quorum = make_quorum(voter_lags_s=[0, 0, 0])
-    voter_2 = replace(quorum.voters[1], can_elect=False)
+    voter_2 = replace(quorum.voters[1], closed_port="n2:9093: no connection within 1 s")
     quorum = replace(quorum, voters=(quorum.voters[0], voter_2, quorum.voters[2]))
 
-    assert reason_not_to_stop(controller(1), quorum) != ""  # the leader
+    reason = reason_not_to_stop(controller(1), quorum)  # the leader
+    assert "1 of 3 quorum voters could elect" in reason
+    assert "closed on voter 2 (n2:9093: no connection within 1 s). A firewall" in reason
+    assert "before you resume" in reason
     assert reason_not_to_stop(controller(2), quorum) == ""
     assert reason_not_to_stop(controller(3), quorum) == ""
+
+
+@pytest.mark.parametrize(("closed_ids", "is_allowed"), [({2}, True), ({2, 3}, False)])
+def test_leader_of_five_voters_tolerates_one_closed_port(closed_ids, is_allowed):
+    quorum = make_quorum(voter_lags_s=[0] * 5)
+    voters = [
+        replace(voter, closed_port="closed") if voter.id in closed_ids else voter
+        for voter in quorum.voters
+    ]
+
+    reason = reason_not_to_stop(controller(1), replace(quorum, voters=tuple(voters)))
+
+    assert (not reason) == is_allowed
+
+
+def test_firewall_is_not_blamed_for_a_voter_that_is_down():
+    quorum = make_quorum(voter_lags_s=[0, 0, 9])
+    voter_3 = replace(quorum.voters[2], closed_port="n3:9093: Connection refused")
+    quorum = replace(quorum, voters=(*quorum.voters[:2], voter_3))
+
+    assert reason_not_to_stop(controller(1), quorum).endswith("(not caught up: 3)")
 
 
 def test_reason_lists_the_lagging_voters_and_the_required_majority() -> None:
@@ -96,9 +120,9 @@ def test_reason_lists_the_lagging_voters_and_the_required_majority() -> None:
     reason = reason_not_to_stop(controller(1), make_quorum(voter_lags_s=[0, 0, 9]))
 
     assert "1 of 3 quorum voters" in reason
-    assert "2 are needed (not caught up, or its port is closed: 3)" in reason
+    assert "2 are needed (not caught up: 3)" in reason
     # With two voters, the stop is refused although neither lags.
-    assert "closed: none)" in reason_not_to_stop(controller(1), make_quorum(voter_lags_s=[0, 0]))
+    assert "up: none)" in reason_not_to_stop(controller(1), make_quorum(voter_lags_s=[0, 0]))
 
 
 def test_one_or_two_voters_never_tolerate_a_stop() -> None:
