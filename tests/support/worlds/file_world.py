@@ -83,6 +83,11 @@ def was_restarted(server):
     return len(server.jvms) > 1
 
 
+def seconds_as_member(world):
+    """Return how long the new process of broker 1 was in the cluster before its second stop."""
+    return world.stops[1].at - world.servers[0].jvms[1].registered_at
+
+
 def single_replica_cluster(offset_after_restart, file=OPERATOR_FILE, **schedule):
     """Return three brokers, each of which has the only replica of one partition."""
     world = FileWorld(running=file, in_file=file, replication_factor=1, **schedule)

@@ -40,7 +40,7 @@ class SettingsWorld(JobWorld):
         self.dynamic = {}
         self.files = {}
         self._starts = {}  # by process: what it has read, and whether it has discarded the rest
-        super().__init__(Schedule(brokers=(HEALTHY_BROKER,) * 3, **schedule))
+        super().__init__(Schedule(**{"brokers": (HEALTHY_BROKER,) * 3, **schedule}))
         for server in self.servers:
             server.installed_version = version
             self.files[server.id] = ({"process.roles": roles} if roles else {}) | (lines or {})

@@ -28,6 +28,7 @@ from tests.support.samples.run import RUN
 from tests.support.worlds.file_world import (
     FILE_WITHOUT_RETENTION,
     LOSES_DATA,
+    seconds_as_member,
     world_with_replaced_file,
 )
 from tests.support.worlds.schedules import HEALTHY_BROKER
@@ -496,11 +497,6 @@ def test_report_has_no_command_that_starts_the_broker():
     assert report["commands"] == []
     assert "start broker 1" in report["steps"][-1]
     assert report["may_be_down"][0]["start_command"].startswith("# ")
-
-
-def seconds_as_member(world):
-    """Return how long the new process of broker 1 was in the cluster before its second stop."""
-    return world.stops[1].at - world.servers[0].jvms[1].registered_at
 
 
 @pytest.mark.parametrize("start_duration_s", [100, None], ids=["slow", "never exits"])

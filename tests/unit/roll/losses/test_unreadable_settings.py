@@ -4,8 +4,8 @@ import pytest
 
 from kafka_rolling_restart.errors import ExitStatus
 from kafka_rolling_restart.incident import Kind
-from tests.simulation.schedule import TaskBehaviour
-from tests.support.worlds.file_world import LOSES_DATA, UPGRADE, was_restarted
+from tests.simulation.schedule import BrokerBehaviour, CommandBehaviour, TaskBehaviour
+from tests.support.worlds.file_world import LOSES_DATA, UPGRADE, seconds_as_member, was_restarted
 from tests.support.worlds.settings_world import AUTHORIZER, SettingsWorld
 
 HOURS = "log.retention.hours"
@@ -88,9 +88,9 @@ def test_ordinary_upgrade_finishes(cluster, lines):
     assert world.run_job().code == "done"
 
 
-def run_with_generated_file(lines):
+def run_with_generated_file(lines, **schedule):
     """Without DescribeConfigs, roll brokers whose own start makes these edits."""
-    world = SettingsWorld(LINES)
+    world = SettingsWorld(LINES, **schedule)
     world.has_acl = False
     server = world.servers[0]
     launch = server.launch
@@ -112,6 +112,15 @@ def test_broker_is_left_stopped_if_its_start_drops_the_authorizer_and_the_retent
     steps = " ".join(step.text for step in world.outcome.steps)
     assert f"Restore the whole file, not only {HOURS}=720" in steps
     assert f"Restore {AUTHORIZER}=StandardAuthorizer in" in steps
+
+
+def test_such_a_broker_is_stopped_as_soon_as_it_joins_although_its_start_command_still_runs():
+    slow_start = BrokerBehaviour(start_attempts=(CommandBehaviour(exits_after_s=120),))
+
+    world = run_with_generated_file({AUTHORIZER: None, HOURS: None}, brokers=(slow_start,) * 3)
+
+    assert (world.outcome.status, world.outcome.code) == (ExitStatus.BROKER_DOWN, LOSES_DATA)
+    assert seconds_as_member(world) < 5
 
 
 @pytest.mark.parametrize("lines", [{}, {HOURS: "24"}])
