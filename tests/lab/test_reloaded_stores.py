@@ -11,6 +11,7 @@ from tests.support.clusters.lab_edits import edit, follow_restart_steps, run, se
 from tests.support.clusters.reports import AS_JSON, report_of
 
 from .command import ExitCode
+from .kafka_tools import run_kafka_tool
 from .kraft import KraftLab
 from .lab import Lab
 from .settings import SECURE_PORT, secure_settings
@@ -164,3 +165,26 @@ def test_new_store_is_highlighted_and_each_advice_lets_the_roll_finish(boot, ver
     follow_restart_steps(lab, report, {"point the dynamic setting": lambda: reload(lab, last)})
     assert "has been resolved" in run(lab, JOB).output
     assert serves(lab, last)
+
+
+def test_client_of_kafka_4_brings_the_other_discarded_settings_back_at_once(boot):
+    lab = boot(KraftLab, version="3.9", controllers=1)
+    old = start_with_store(lab, GENERAL)
+    reload(lab, issue(lab, "dynamic.pem"))
+    others = {"message.max.bytes": "5000000", "listener.name.plaintext.max.connections": "4000"}
+    set_dynamic(lab, others, broker_id=1)
+    renamed = issue(lab, "renamed.pem", subject="renamed")
+    edit(lab.hosts[:1], str(old), str(renamed))
+    report = report_of(run(lab, JOB, ExitCode.ENDED_EARLY))
+    report.find_in_steps("ONLY with Kafka 4's kafka-configs.sh")
+
+    reload(lab, renamed)
+
+    in_effect = run_kafka_tool(
+        lab,
+        f"kafka-configs.sh --bootstrap-server {lab.bootstrap} --describe --entity-type brokers "
+        "--entity-name 1",
+    )
+    assert all(f"  {name}={value} " in in_effect for name, value in others.items())
+    assert serves(lab, renamed)
+    assert report_of(run(lab, f"{JOB} --dry-run")).incidents == []

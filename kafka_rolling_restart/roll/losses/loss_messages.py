@@ -19,6 +19,7 @@ from kafka_rolling_restart.roll.trouble.lost_settings import (
     NOT_RECORDED,
     correct_before_run,
     keep_edited_counts,
+    mention_new_client,
     write_lines,
 )
 from kafka_rolling_restart.rules.discards import RejectedCount
@@ -262,7 +263,7 @@ def _restore_step(loss: DataLoss) -> str:
             ". Also check that the log directory still has its data, because a new release can "
             "hide it"
         )
-    return text
+    return as_sentences(text, mention_new_client(loss.lines))
 
 
 def _start(node: Broker, loss: DataLoss, command: str) -> Instruction:

@@ -39,6 +39,7 @@ from kafka_rolling_restart.roll.running_settings import read_topic_settings, req
 from kafka_rolling_restart.roll.trouble.lost_settings import (
     MAY_BE_OVERRIDDEN,
     may_be_overridden,
+    mention_new_client,
     name_lines,
 )
 from kafka_rolling_restart.roll.trouble.recorded_fixes import with_recorded_fixes
@@ -94,7 +95,7 @@ class RecordedLosses:
             else:
                 self.report.say(f"{_describe(record)}. That has been resolved", str(record.node))
                 continue
-            text = f"{_describe(record)}. {result}"
+            text = as_sentences(_describe(record), result, mention_new_client(record.loss.lines))
             self.report.warn(text, str(record.node), code=LOSES_DATA, is_urgent=True)
 
     def check(self, marker: RecoveryMarker) -> None:

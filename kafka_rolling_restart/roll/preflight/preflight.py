@@ -431,6 +431,7 @@ def check_dry_run(roll: Roll, lock_holder: str) -> Outcome:
     """Make the health check of a dry run. Raises `LockHeld` or `Refused` if a run cannot start."""
     if lock_holder:
         raise lock_held_error(lock_holder)
+    recorded_settings.end_repaired(roll)  # the marker was read again, and a dry run writes none
     roll.watch.treat_lagging_broker_as_stuck()  # a real run would wait, and then continue
     verdict = check(roll)
     if verdict.health is not Health.HEALTHY:

@@ -21,8 +21,14 @@ FIND_CAUSE = (
     "reject a dynamic key store that differs from that of the properties file in its subject, "
     "names, CA, password or number of entries. If both have the same passwords, copy the new store "
     "over the old one. Otherwise, once the broker is running, point the dynamic setting to the new "
-    "store, with its passwords: Kafka accepts that after the discard, and applies the discarded "
-    "settings at the next start"
+    "store, with its passwords, and name all listeners in one command: Kafka accepts that after "
+    "the discard, and applies the other settings again at once"
+)
+# Kafka 3's client describes the broker, and writes back all the values that it runs with.
+USE_NEW_CLIENT = (
+    "After a discard, change that broker's dynamic settings ONLY with Kafka 4's kafka-configs.sh, "
+    "which also works with 3.9 brokers. Kafka 3's client overwrites the broker's other dynamic "
+    "settings with the file's values, and deletes those of its listeners"
 )
 AWAIT_SNAPSHOT = (
     "From Kafka 4.1, if the rejected setting is a thread count which was changed in steps, let the "
@@ -69,6 +75,11 @@ def mention_overrides(roll: Roll, node: Broker, lines: Sequence[LostLine]) -> st
     """Return a sentence to follow the harm of these lines if that harm is uncertain, or ""."""
     is_uncertain = may_be_overridden(lines) and not reports_settings(roll, node)
     return MAY_BE_OVERRIDDEN if is_uncertain else ""
+
+
+def mention_new_client(lines: Iterable[LostLine]) -> str:
+    """Return `USE_NEW_CLIENT` if a start has discarded any of these lines, or ""."""
+    return USE_NEW_CLIENT if any(lost.is_dynamic for lost in lines) else ""
 
 
 def describe_discard(lines: Sequence[LostLine], counts: Sequence[RejectedCount]) -> str:
@@ -142,6 +153,8 @@ def describe_fixes(node: Broker, lost: LostSettings, path: str = "") -> list[str
 def describe_lasting_fixes(node: Broker, lost: LostSettings, path: str = "") -> list[str]:
     """Like `describe_fixes`, for a node that has lost its settings during a restart."""
     fixes = describe_fixes(node, lost, path)
+    if lost.dynamic:
+        fixes[0] += f". {USE_NEW_CLIENT}"
     if fixes and (lost.static or lost.counts):
         fixes[-1] += f". {CORRECT_SOURCE}"
     return fixes

@@ -9,7 +9,11 @@ from kafka_rolling_restart.model.next_settings import NextSettings
 from kafka_rolling_restart.model.verdict import Problem
 from kafka_rolling_restart.roll.roll import Roll
 from kafka_rolling_restart.roll.running_settings import settings_of_all_brokers
-from kafka_rolling_restart.roll.trouble.lost_settings import keep_dynamic, why_discarded
+from kafka_rolling_restart.roll.trouble.lost_settings import (
+    USE_NEW_CLIENT,
+    keep_dynamic,
+    why_discarded,
+)
 from kafka_rolling_restart.rules.changes import as_read_at_start
 from kafka_rolling_restart.rules.discards import (
     find_actual_discard,
@@ -75,7 +79,7 @@ def _describe_actual(running: RunningSettings, is_repaired: bool) -> str:
         remedy += ". If there are steps below that save its records, follow those instead"
     return (
         f"it has DISCARDED its dynamic settings{why_discarded(discard.counts)}. It does not apply "
-        f"{_list(find_fallbacks(running, read, discard))}. {remedy}"
+        f"{_list(find_fallbacks(running, read, discard))}. {remedy}. {USE_NEW_CLIENT}"
     )
 
 

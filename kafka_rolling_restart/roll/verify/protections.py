@@ -29,6 +29,7 @@ from kafka_rolling_restart.roll.running_settings import (
 from kafka_rolling_restart.roll.trouble.lost_settings import (
     BROKEN,
     HIDDEN_FROM_LATER_RUNS,
+    USE_NEW_CLIENT,
     correct_before_run,
     describe_discard,
     describe_fixes,
@@ -293,7 +294,7 @@ def _open_incident(roll: Roll, node: Broker, lost: LostSettings) -> None:
         note_lost_settings(roll, node, recorded)
         roll.set_incidents(f"protections of {node}", [protection_incident(roll, node, recorded)])
     elif lost.dynamic:
-        text = f"runs without {name_lines(lost.dynamic)}, as the plan has warned"
+        text = f"runs without {name_lines(lost.dynamic)}, as the plan has warned. {USE_NEW_CLIENT}"
         roll.report.warn(text, roll.label(node), code=BROKEN, is_urgent=True)
 
 

@@ -24,6 +24,7 @@ from kafka_rolling_restart.roll.running_settings import request_settings
 from kafka_rolling_restart.roll.trouble.lost_settings import (
     BROKEN,
     describe_way_past_record,
+    mention_new_client,
     mention_overrides,
     name_lines,
     protection_incident,
@@ -40,7 +41,7 @@ from kafka_rolling_restart.rules.settings import AUTHORIZER
 
 def prepare_plan(roll: Roll) -> None:
     """Call this once the hosts are checked. Put the nodes first whose records last."""
-    _end_repaired(roll)
+    end_repaired(roll)
     if not roll.settings.no_configuration_check:
         roll.choose(sorted(roll.plan, key=lambda node: node.id not in roll.marker.lost_settings))
 
@@ -61,8 +62,9 @@ def report_plan(roll: Roll) -> None:
             result = "This plan does not repair it, and may take the same fault to other nodes"
         elif record.lost.names & roll.accepted_lines[node_id]:
             result = _describe_confirmation(roll, record)
-        text = with_harms(_describe(record), record.lost.lines)
-        roll.report.warn(f"{text}. {result}", code=BROKEN, is_urgent=True)
+        finding = with_harms(_describe(record), record.lost.lines)
+        text = as_sentences(finding, result, mention_new_client(record.lost.lines))
+        roll.report.warn(text, code=BROKEN, is_urgent=True)
 
 
 def _describe_confirmation(roll: Roll, record: RecordedSettings) -> str:
@@ -94,7 +96,7 @@ def next_batch(roll: Roll) -> Sequence[Broker]:
 def require_repaired(roll: Roll) -> None:
     """Clear the records that have ended. Raises `Refused` or `EndedEarly` if another one holds this
     run, unless the next restart may repair its node."""
-    _end_repaired(roll)
+    end_repaired(roll)
     for node in roll.done:
         record = roll.marker.lost_settings.get(node.id)
         if record is None or roll.settings.no_configuration_check:
@@ -102,7 +104,10 @@ def require_repaired(roll: Roll) -> None:
         is_confirmed = node.id in roll.confirmed_records
         if is_confirmed and record.lost.names <= roll.accepted_lines[node.id]:
             roll.marker.remove_lost_settings(node.id)
-            text = f"may still run without {name_lines(record.lost.lines)}, as you have confirmed"
+            text = as_sentences(
+                f"may still run without {name_lines(record.lost.lines)}, as you have confirmed",
+                mention_new_client(record.lost.lines),
+            )
             roll.report.warn(text, roll.label(node), code=BROKEN, is_urgent=True)
         else:
             roll.confirmed_records.discard(node.id)
@@ -174,7 +179,8 @@ def clear_if_repaired(roll: Roll, node: Broker, running: RunningSettings) -> Non
         _update(roll, record, find_still_lost(record.lost, running))
 
 
-def _end_repaired(roll: Roll) -> None:
+def end_repaired(roll: Roll) -> None:
+    """Clear the records that have ended, and update the others."""
     for record in roll.marker.lost_settings.values():
         _update(roll, record, _find_still_lost(roll, record))
 

@@ -451,3 +451,53 @@ def test_discarded_setting_does_not_end_the_record_of_a_lost_line():
 
     with pytest.raises(Refused, match="LOSING DATA"):
         world.run_cli()
+
+
+NEW_CLIENT = "ONLY with Kafka 4's kafka-configs.sh"
+
+
+def warnings_with(world, words):
+    warnings = [text for text in world.console.errors if words in text]
+    assert warnings
+    return warnings
+
+
+@pytest.mark.parametrize("dynamic", [RETENTION, {"message.max.bytes": "5000000"}])
+@pytest.mark.parametrize("cause", [RAISED, {KEY_STORE: "/new.pem"}])
+def test_steps_after_a_discard_warn_against_the_client_of_kafka_3(dynamic, cause):
+    world = cluster(dynamic | cause, version="4.1.1")
+    if KEY_STORE in cause:
+        world.ids_without_key_store = {1}
+
+    world.run_cli()
+    with pytest.raises(Refused) as later:
+        world.run_cli("--broker-ids=2")
+
+    for (incident,) in (world.outcome.incidents, later.value.incidents):
+        (step,) = [step.text for step in incident.steps if NEW_CLIENT in step.text]
+        assert ("name all listeners in one command" in step) is (KEY_STORE in cause)
+
+
+def test_warnings_about_a_discard_warn_against_the_client_of_kafka_3():
+    world = cluster({"message.max.bytes": "5000000"} | RAISED, version="4.1.1")
+    world.run_cli()
+    world.is_confirmed = True
+
+    assert world.run_cli().exit_code == 0
+
+    for words in ("has DISCARDED", "ENDS THAT RECORD", "may still run", "as the plan has warned"):
+        assert all(NEW_CLIENT in warning for warning in warnings_with(world, words))
+
+
+def test_ignored_record_of_a_discard_warns_against_the_client_of_kafka_3():
+    world = left_stopped()
+    world.restart_by_hand(1)
+
+    world.run_cli("--no-configuration-check")
+
+    assert NEW_CLIENT in warnings_with(world, "This run ignores that")[0]
+
+
+@pytest.mark.parametrize("dynamic", [RETENTION, {}])
+def test_refusal_before_a_discard_does_not_restrict_the_client(dynamic):
+    assert NEW_CLIENT not in cluster(dynamic | RAISED).refusal()

@@ -9,6 +9,7 @@ from kafka_rolling_restart.errors import ExitStatus, Refused, RegistryUnavailabl
 from kafka_rolling_restart.incident import Kind
 from kafka_rolling_restart.model.changes import RunningSettings
 from kafka_rolling_restart.procedure import steps_of
+from kafka_rolling_restart.roll import marker
 from kafka_rolling_restart.roll.preflight.preflight import check_dry_run
 from kafka_rolling_restart.roll.trouble.left_down import adding_to_refusal
 from kafka_rolling_restart.roll.verify import recorded_settings
@@ -258,6 +259,19 @@ def test_dry_run_with_a_prompt_lists_the_incident(world):
 
     assert outcome.status == ExitStatus.DONE
     assert [incident.broker_ids for incident in outcome.incidents] == [(2,)]
+
+
+def test_dry_run_lists_no_incident_after_the_repair(world):
+    restore_line(world, [2])
+    world.restart_by_hand(2)
+    world.arguments = ("--broker-ids=1", "--dry-run")
+    roll = world.make_roll()
+    roll.marker = marker.load(world.registry)  # as `main` does after the preflight
+    assert roll.marker.lost_settings
+
+    outcome = check_dry_run(roll, lock_holder="")
+
+    assert (outcome.status, outcome.incidents) == (ExitStatus.DONE, ())
 
 
 @pytest.mark.parametrize("can_read_files", [True, False])
