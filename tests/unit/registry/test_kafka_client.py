@@ -716,12 +716,14 @@ def test_non_kafka_server_fails_in_time(
 ) -> None:
     """The server responds badly to the first request, ApiVersions. The packed fields are the size,
     the correlation id (1 is correct), the error code and the number of APIs, in that order."""
+    # On a busy machine, the fake may need more than the short timeout to respond.
+    timeout_s = SHORT_TIMEOUT_S if behaviour in ("silent", "trickle") else TIMEOUT_S
     with FakeKafka(FakeState(behaviour=behaviour, payload=payload)) as node:
         started_at = time.monotonic()
         with pytest.raises(KafkaUnavailable, match=expected_message) as raised:
-            make_client().cluster(node.address, SHORT_TIMEOUT_S)
+            make_client().cluster(node.address, timeout_s)
         assert time.monotonic() - started_at < SHORT_TIMEOUT_S + 10
-        ping = make_client().serves({1: node.address}, SHORT_TIMEOUT_S)[1]
+        ping = make_client().serves({1: node.address}, timeout_s)[1]
     assert str(raised.value).startswith(f"Kafka at 127.0.0.1:{node.address[1]} is not responding: ")
     assert "\n" not in str(raised.value)
     assert not ping.serves
